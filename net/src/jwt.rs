@@ -12,6 +12,7 @@ use ring::signature::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+#[cfg(any(test, feature = "testing"))]
 use swarm_model::fuzz::Target;
 
 /// The longest token, in bytes.
@@ -120,6 +121,7 @@ pub fn sign(key: &[u8], claims: &Value) -> Option<String> {
 }
 
 /// A token with this header, and its key. Equal headers yield equal tokens.
+#[cfg(any(test, feature = "testing"))]
 fn sample(header: &Value) -> (String, Vec<Key>) {
     let pair =
         signature::Ed25519KeyPair::from_seed_unchecked(&[7; 32]).expect("the seed has 32 bytes");
@@ -130,6 +132,7 @@ fn sample(header: &Value) -> (String, Vec<Key>) {
     (format!("{message}.{}", URL_SAFE_NO_PAD.encode(pair.sign(message.as_bytes()))), vec![Key(key)])
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const TOKEN: Target = Target::new(
     "net.jwt",
     |bytes| {

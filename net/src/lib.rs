@@ -13,6 +13,7 @@ pub mod clock;
 pub(crate) mod conformance;
 mod error;
 pub mod frame;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gossip;
 pub mod jwt;
@@ -21,6 +22,7 @@ pub mod port;
 pub mod quic;
 pub mod rpc;
 mod silence;
+#[cfg(any(test, feature = "testing"))]
 pub mod sim;
 mod stream;
 pub mod task;

@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use swarm_agent::container::VolumeDisk;
-use swarm_agent::data::ledger;
-use swarm_agent::data::volume_mounts::VolumeMounts;
 use swarm_agent::secrets::Secrets;
 use swarm_agent::status_table::StatusTable;
 use swarm_agent::{self, Agent};
@@ -22,7 +21,6 @@ use swarm_model::node_settings::Devices;
 use swarm_net::ca::Identity;
 use swarm_net::frame;
 use swarm_net::gossip::{Gossip, GossipConfig, StatusKey};
-use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{LateHandler, Transport};
 use swarm_raft::{Consensus, Gate, Options, Status, Tables};
@@ -30,29 +28,28 @@ use swarm_runtime::Registry;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
 use swarm_state::store::{AgentTable, DiskFault, Store};
-use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Bootstrap, ConfigError, NodeConfig, Peers};
-use crate::core::Core;
+use crate::core::{Core, Standing};
 use crate::data::{storage_quota, volumes};
-use crate::disk::{DiskGuard, pressure};
+use crate::disk::DiskGuard;
+use crate::disk_pressure;
+use crate::features::Features;
+use crate::keys::KeyRing;
 use crate::leader::{self, lineage};
-use crate::membership::keys::KeyRing;
-use crate::membership::members::ReplicaMembers;
+use crate::members::ReplicaMembers;
 use crate::membership::{maintenance, metered, nearest_peers};
-use crate::network::relay::Relay;
 use crate::node::Node;
-use crate::proxy::Proxy;
 use crate::recovery::loss::{self, Loss};
-use crate::recovery::peer_incarnations::PeerIncarnations;
 use crate::recovery::quarantine::{self, Quarantine};
 use crate::recovery::{divergence, epoch, incarnation, readmission, start_count};
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::{self, LeaderProbe};
 use crate::status_gossip::StatusGossip;
+use crate::worker::Worker;
 
 /// Time limit for the first node of a cluster to become the leader of the new consensus group.
 const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(10);
@@ -165,20 +162,14 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     })
     .await?;
     parts.members.follow(consensus.views());
+    let host = crate::membership::reach::own_host(&parts.config).map(|it| it.to_string());
     let core = Arc::new(Core {
-        host: crate::membership::reach::own_host(&parts.config).map(|it| it.to_string()),
         id: parts.config.node_id,
         cluster_id: parts.config.cluster_id,
         incarnation,
         place: watch::Sender::new(parts.config.advertise),
         disk: guard(parts.work, &parts.data_dir),
-        volumes: Arc::new(Volumes::new(&parts.data_dir)),
-        mounts: Arc::new(VolumeMounts::new(&parts.data_dir)),
-        storage: ledger::Ledger::default(),
-        board: Late::new(),
-        catalog: Late::new(),
-        problem_source: Default::default(),
-        shipping: swarm_shipping::Shipper::new(parts.logs.clone(), parts.clock.clone(), parts.work),
+
         data_dir: parts.data_dir,
         description: parts.description,
         started_at: parts.clock.now(),
@@ -190,60 +181,58 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         gossip,
         keys: parts.keys,
         identity: watch::Sender::new(parts.identity),
-        logs: parts.logs,
-        runtimes: parts.runtimes,
-        sampler: Default::default(),
-        proxy: Proxy::default(),
-        relay: Relay::default(),
-        sandbox: Default::default(),
-        entrances: Default::default(),
-        topics: Default::default(),
-        backups: Default::default(),
-        holds: Default::default(),
-        inventory: Default::default(),
-        images: parts.images,
-        simulated_images: parts.simulated_images,
-        upgrader: parts.upgrader,
+
         leadership: watch::Sender::new(None),
         tasks: parts.tasks,
         work: parts.work,
-        discards_data: CancellationToken::new(),
-        dismissed: CancellationToken::new(),
-        broken_disk: cancelled_by(&fault),
-        disk_fault: fault,
-        converter,
-        quarantine: watch::Sender::new(fence.clone().or(quarantine.as_ref().map(reason_of))),
-        fence,
-        epoch_unclear: watch::Sender::default(),
-        rival: watch::Sender::default(),
-        difference: watch::Sender::default(),
-        loss,
-        order: Mutex::default(),
-        restart: CancellationToken::new(),
-        peer_incarnations: PeerIncarnations::default(),
+        standing: Standing {
+            discards_data: CancellationToken::new(),
+            dismissed: CancellationToken::new(),
+            restart: CancellationToken::new(),
+            broken_disk: cancelled_by(&fault),
+            disk_fault: fault,
+            quarantine: watch::Sender::new(fence.clone().or(quarantine.as_ref().map(reason_of))),
+            fence,
+            rival: watch::Sender::default(),
+        },
     });
-    crate::images::cluster::join(&core);
-    if core.fence.is_some() {
-        let agent = keeps_tasks.then_some((agent_tasks, parts.config.offers.devices));
-        return stand_alone(core, agent).await;
+    let images: Arc<dyn ImageProvider> = match &parts.images {
+        Some(images) => Arc::new(images.clone()),
+        None => parts.simulated_images.unwrap_or_else(|| Arc::new(NoImages)),
+    };
+    let worker = Worker::new(core.clone(), parts.runtimes, parts.logs, parts.images);
+    let all = Arc::new(Features::new(worker, parts.upgrader, converter, loss, host));
+    // The router and the images refer to the parts weakly.
+    let held = all.clone();
+    core.tasks.spawn("parts", core.tasks.token().cancelled_owned().map(|()| drop(held)));
+    crate::images::cluster::join(&all.overlay);
+    // A fenced node has no mesh. It serves local reads, and can leave the cluster.
+    if core.standing.fence.is_none() {
+        join_group(&all, &parts.handler, parts.peers, quarantine, parts.config.bootstrap).await?;
+    } else if keeps_tasks && core.consensus.status_now().voters.iter().eq([&core.id]) {
+        // A sole voter must become the leader to learn which of its records are committed.
+        core.consensus.gate().open();
     }
-    join_group(&core, &parts.handler, parts.peers, quarantine, parts.config.bootstrap).await?;
-    start_agent(&core, agent_tasks, parts.config.offers.devices).await.map(|()| Node::new(core))
+    if keeps_tasks {
+        start_agent(&all, agent_tasks, parts.config.offers.devices, images).await?;
+    }
+    Ok(Node::new(all))
 }
 
 /// Starts the node's background loops, lets the node's replica take part in the consensus group, and founds the
 /// cluster if no cluster exists yet.
 async fn join_group(
-    core: &Arc<Core>,
+    all: &Arc<Features>,
     handler: &LateHandler,
     peers: Peers,
     quarantine: Option<Quarantine>,
     bootstrap: Option<Bootstrap>,
 ) -> Result<(), AssemblyError> {
-    handler.set(Arc::new(Router::new(core)));
-    spawn_loops(core, &peers);
+    let core = &all.core;
+    handler.set(Arc::new(Router::new(all)));
+    spawn_loops(all, &peers);
     let founds = peers.is_empty() && quarantine.is_none();
-    begin_part(core, peers, quarantine);
+    begin_part(all, peers, quarantine);
     let Some(bootstrap) = bootstrap.filter(|_| founds) else { return Ok(()) };
     for _ in 1..BOOTSTRAP_ATTEMPTS {
         match found_cluster(core, &bootstrap).await {
@@ -262,40 +251,30 @@ fn is_late(error: &swarm_raft::Error) -> bool {
     matches!(error, Error::Deadline { .. } | Error::NoQuorum { .. } | Error::Unknown { .. })
 }
 
-/// Runs a node without a mesh. The node serves local reads and can leave the cluster. If the node has an agent,
-/// its tasks keep running.
-async fn stand_alone(
-    core: Arc<Core>,
-    agent: Option<(AgentTable, Devices)>,
-) -> Result<Node, AssemblyError> {
-    if let Some((table, devices)) = agent {
-        // A sole voter must become the leader to learn which of its records are committed.
-        if core.consensus.status_now().voters.iter().eq([&core.id]) {
-            core.consensus.gate().open();
-        }
-        start_agent(&core, table, devices).await?;
-    }
-    Ok(Node::new(core))
-}
-
-fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
-    core.tasks.spawn("leader", leader::run(core.clone()));
+fn spawn_loops(all: &Features, peers: &Peers) {
+    let (core, sandbox) = (&all.core, all.overlay.sandbox.clone());
+    core.tasks.spawn("leader", leader::run(all.metrics.clone()));
     core.tasks.spawn("upkeep", maintenance::run(core.clone(), peers.clone()));
-    core.tasks.spawn("epoch", epoch::run(core.clone()));
-    core.tasks.spawn("disk pressure", pressure::run(core.clone()));
-    core.tasks.spawn("metered links", metered::run(core.clone()));
+    core.tasks.spawn("epoch", epoch::run(all.recovery.clone()));
+    core.tasks.spawn("disk pressure", disk_pressure::run(core.clone()));
+    core.tasks.spawn(
+        "metered links",
+        metered::run(core.clone(), move || Vec::from_iter(sandbox.node_addresses())),
+    );
     if core.is_witness() {
         return;
     }
-    core.tasks.spawn("alerts", crate::alerts::run(core.clone()));
-    core.tasks.spawn("volumes", volumes::run(core.clone()));
-    core.tasks.spawn("backups", crate::data::volume_backup::schedule::run(core.clone()));
-    core.tasks.spawn("copies", crate::data::inventory::run(core.clone()));
-    core.tasks.spawn("transfers", crate::data::transfers::driver::run(core.clone()));
-    core.tasks.spawn("log shipping", crate::shipping::run(core.clone()));
-    core.tasks.spawn("storage quotas", storage_quota::enforcer::run(core.clone()));
+    core.tasks.spawn("alerts", crate::alerts::run(all.alerts.clone()));
+    core.tasks.spawn("volumes", volumes::run(all.worker.clone()));
+    core.tasks.spawn("backups", crate::data::volume_backup::schedule::run(all.custody.clone()));
+    core.tasks.spawn("copies", crate::data::inventory::run(all.custody.clone()));
+    core.tasks.spawn("transfers", crate::data::transfers::driver::run(all.custody.clone()));
+    core.tasks.spawn("log shipping", crate::shipping::run(all.shipping.clone()));
+    core.tasks.spawn("storage quotas", storage_quota::enforcer::run(all.worker.clone()));
     core.tasks.spawn("folders", crate::data::folders::run(core.clone()));
-    core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));
+    let purging = crate::container_cleanup::purge_logs(all.worker.clone());
+    core.tasks.spawn("old logs", core.tasks.token().run_until_cancelled_owned(purging).map(drop));
+    core.tasks.spawn("containers", crate::container_cleanup::run(all.worker.clone()));
 }
 
 fn reason_of(quarantine: &Quarantine) -> String {
@@ -375,7 +354,8 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
 
 /// Lets the replica take part in the consensus group. A new replica joins at once; any other replica first goes
 /// through the checks in `readmission`.
-fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
+fn begin_part(all: &Features, peers: Peers, quarantine: Option<Quarantine>) {
+    let core = &all.core;
     if let Some(recorded) = incarnation::recorded_start(core) {
         core.tasks.spawn("start number", incarnation::renumber(core.clone(), recorded));
         return;
@@ -395,7 +375,7 @@ fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
         core.tasks.spawn("readmission", readmission::run(core.clone(), quarantine, peers));
     }
     core.tasks.spawn("double", incarnation::watch_for_a_double(core.clone()));
-    core.tasks.spawn("divergence", divergence::run(core.clone()));
+    core.tasks.spawn("divergence", divergence::run(all.recovery.clone()));
 }
 
 fn low_bits(drawn: u128) -> u64 {
@@ -403,12 +383,14 @@ fn low_bits(drawn: u128) -> u64 {
 }
 
 async fn start_agent(
-    core: &Arc<Core>,
+    all: &Features,
     table: AgentTable,
     devices: Devices,
+    images: Arc<dyn ImageProvider>,
 ) -> Result<(), AssemblyError> {
+    let core = &all.core;
     let board = Arc::new(StatusTable::new(StatusGossip::start(core)));
-    core.board.set(board.clone());
+    all.worker.board.set(board.clone());
     if core.is_witness() {
         // The session describes the node to the leader. Its assignments are always empty.
         let (inputs, mut assignments) = tokio::sync::mpsc::channel(1);
@@ -417,33 +399,33 @@ async fn start_agent(
         return Ok(());
     }
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
-    let volumes =
-        VolumeDisk { volumes: core.volumes.clone(), mounts: core.mounts.clone(), work: core.work };
-    volumes::clean(core).await;
+    let volumes = VolumeDisk {
+        volumes: all.worker.volumes.clone(),
+        mounts: all.worker.mounts.clone(),
+        work: core.work,
+    };
+    volumes::clean(&all.worker).await;
     let agent = Agent::start(swarm_agent::Options {
         node: core.id,
-        storage: core.storage.clone(),
-        holds: core.holds.clone(),
+        storage: all.worker.storage.clone(),
+        holds: all.worker.holds.clone(),
         hostname: core.description.hostname.clone(),
         secrets,
         table,
         devices,
-        runtimes: core.runtimes.clone(),
-        proxy: core.proxy.variables.clone(),
-        identities: crate::identity::identities(core),
-        catalog: core.catalog.clone(),
+        runtimes: all.worker.runtimes.clone(),
+        proxy: all.proxying.proxy.variables.clone(),
+        identities: crate::identity::identities(&all.access),
+        catalog: all.catalog.clone(),
         publisher: crate::network::publisher(core),
-        images: match &core.images {
-            Some(images) => Arc::new(images.clone()),
-            None => core.simulated_images.clone().unwrap_or_else(|| Arc::new(NoImages)),
-        },
+        images,
         volumes,
         board: board.clone(),
         views: core.consensus.views(),
         clock: core.clock.clone(),
         tasks: core.tasks.clone(),
         work: core.work,
-        epoch_unclear: core.epoch_unclear.subscribe(),
+        epoch_unclear: all.recovery.epoch_unclear.subscribe(),
         leader: Arc::new(LeaderProbe(core.clone())),
     })
     .await?;

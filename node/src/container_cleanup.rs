@@ -15,24 +15,26 @@ use swarm_runtime::standalone_options::StandaloneOptions;
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::core::Core;
+
 use crate::propose;
 use crate::standalone::OwnContainers;
+use crate::worker::Worker;
 
 /// Pause before a failed deletion is repeated.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Deletes the files of removed containers, until the daemon exits.
-pub(crate) async fn run(core: Arc<Core>) {
-    OwnContainers(core.clone()).end_commit().await;
-    let mut news = core.consensus.news();
+pub(crate) async fn run(worker: Arc<Worker>) {
+    OwnContainers(worker.clone()).end_commit().await;
+    let mut news = worker.consensus.news();
     let follow = async {
         loop {
-            while !sweep(&core).await {
+            while !sweep(&worker).await {
                 tokio::time::sleep(RETRY).await;
             }
             loop {
                 match news.recv().await {
-                    Ok(news) if !may_free_files(&core, &news) => {}
+                    Ok(news) if !may_free_files(&worker, &news) => {}
                     Ok(_) | Err(RecvError::Lagged(_)) => break,
                     Err(RecvError::Closed) => return,
                 }
@@ -41,7 +43,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             news = news.resubscribe();
         }
     };
-    let _stopped = core.tasks.token().run_until_cancelled(follow).await;
+    let _stopped = worker.tasks.token().run_until_cancelled(follow).await;
 }
 
 /// Whether a service is gone, or a standalone container has changed.
@@ -81,7 +83,9 @@ async fn sweep(core: &Core) -> bool {
     // A replica that is behind or empty does not know all containers, so it could mistake an existing container
     // for a removed one.
     let is_current = propose::read_barrier(core).await.is_ok();
-    if !is_current || core.consensus.view().cluster.is_none() || core.quarantine.borrow().is_some()
+    if !is_current
+        || core.consensus.view().cluster.is_none()
+        || core.standing.quarantine.borrow().is_some()
     {
         return false;
     }
@@ -89,6 +93,36 @@ async fn sweep(core: &Core) -> bool {
     core.work
         .run(move || gone.into_iter().filter(|id| files.remove(*id).is_err()).count() == 0)
         .await
+}
+
+/// The logs of a task that is missing from the state are kept for this many checks. The task may be missing only
+/// because the replica is behind.
+const LOOKS_BEFORE_PURGE: u32 = 3;
+/// The pause between two such checks.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Removes the output of tasks that are no longer in the state.
+pub(crate) async fn purge_logs(worker: Arc<Worker>) {
+    let mut missing = std::collections::BTreeMap::new();
+    loop {
+        tokio::time::sleep(LOG_INTERVAL).await;
+        let Ok(kept) = worker.logs.usage().await else { continue };
+        let view = worker.consensus.view();
+        // An empty replica does not know the tasks yet, so their logs must stay.
+        if view.cluster.is_none() || worker.standing.quarantine.borrow().is_some() {
+            continue;
+        }
+        missing.retain(|task, _| kept.contains_key(task) && view.task_of_run(*task).is_none());
+        for task in kept.into_keys().filter(|task| view.task_of_run(*task).is_none()) {
+            let looks = missing.entry(task).or_insert(0u32);
+            *looks += 1;
+            if *looks >= LOOKS_BEFORE_PURGE
+                && let Err(error) = worker.logs.remove(task).await
+            {
+                tracing::debug!(task_id = %task, %error, "cannot remove the output of an old task");
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! This is the list of such files. The caller decides which keys exist. See docs/design/encryption.md.
 
-use std::error::Error;
+use std::error::Error as _;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -12,8 +12,9 @@ use swarm_file::vault::{self, Form, Locked};
 use swarm_gate::audit::{ACTIONS, OVERFLOW, REFUSALS};
 use swarm_runtime::process::{ProcessConfig, move_to_memory};
 
-use crate::core::Core;
+use crate::core::part;
 use crate::disk::reserve;
+use crate::worker::Worker;
 
 /// The small files that a node cannot do without.
 const KEYS: [(&str, Form); 6] = [
@@ -32,19 +33,23 @@ const DISPENSABLE: [&str; 3] = ["kubectl.json", "contacts.json", "site-summaries
 ///
 /// # Errors
 /// The reason, for users. Nothing is lost, and the call can be repeated.
-pub(crate) async fn convert(core: &Arc<Core>) -> Result<(), String> {
+pub(crate) async fn convert(encryption: &Arc<Encryption>) -> Result<(), String> {
     // The tables of a read-only node are only in memory, and a damaged replica may still be the best copy.
-    let hindrance = core.fence.clone().or_else(|| core.quarantine.borrow().clone());
+    let hindrance = encryption
+        .standing
+        .fence
+        .clone()
+        .or_else(|| encryption.standing.quarantine.borrow().clone());
     if let Some(why) = hindrance {
         return Err(format!("the node must recover first: {why}"));
     }
-    let node = Arc::clone(core);
-    core.work.run(move || reserve::lend(&node.data_dir, &|| convert_all(&node))).await
+    let node = Arc::clone(encryption);
+    encryption.work.run(move || reserve::lend(&node.data_dir, &|| convert_all(&node))).await
 }
 
-fn convert_all(core: &Core) -> Result<(), String> {
-    let dir = &core.data_dir;
-    core.converter.run().map_err(|error| match error.source() {
+fn convert_all(encryption: &Encryption) -> Result<(), String> {
+    let dir = &encryption.data_dir;
+    encryption.converter.run().map_err(|error| match error.source() {
         Some(source) => format!("{error}: {source}"),
         None => error.to_string(),
     })?;
@@ -57,10 +62,14 @@ fn convert_all(core: &Core) -> Result<(), String> {
     at(dir, &vault::erase_spare)?;
     if vault::keys_of(dir).current.is_some() {
         for home in swarm_distribution::build_dirs(dir).into_iter().chain([dir.clone()]) {
-            let config = ProcessConfig::new(&home, core.logs.clone(), core.clock.clone());
+            let config =
+                ProcessConfig::new(&home, encryption.logs.clone(), encryption.clock.clone());
             at(&config.root, &|_root| move_to_memory(&config))?;
         }
-        at(&crate::data::volume_backup::keys::stage(core), &crate::backup::stage::erase_state)?;
+        at(
+            &crate::data::volume_backup::keys::stage(encryption),
+            &crate::backup::stage::erase_state,
+        )?;
     }
     for series in [ACTIONS, OVERFLOW, REFUSALS] {
         at(&dir.join("audit"), &|_audit| series.convert(dir))?;
@@ -80,5 +89,13 @@ fn convert_or_remove(path: &Path) -> io::Result<()> {
             vault::remove(path)
         }
         converted => converted,
+    }
+}
+
+part! {
+    /// The part of a node that encrypts and decrypts its files.
+    Encryption: Worker {
+        /// Encrypts and decrypts the tables.
+        converter: swarm_state::store::Converter,
     }
 }

@@ -24,10 +24,10 @@ use crate::autolock::messages::{LockAsk, LockGrant, UnlockAsk, UnlockSubnet};
 use crate::autolock::unlock_key::UnlockKey;
 use crate::config::{NodeConfig, Peers};
 use crate::dispatch::wire::{Hello, StatusBatch};
+use crate::keys::ManagerKeys;
 use crate::membership::certificate;
 use crate::membership::departure::LeaveRequest;
 use crate::membership::join::{JoinGrant, JoinRequest};
-use crate::membership::keys::ManagerKeys;
 use crate::recovery::{epoch, incarnation, loss, quarantine, readmission};
 use crate::{backup, propose, proxy, remote};
 

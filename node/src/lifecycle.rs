@@ -13,7 +13,7 @@ use swarm_file::memory;
 use swarm_gate::api_socket;
 use swarm_gate::frontend::{Frontend, Serving};
 use swarm_model::clock::Clock;
-use swarm_model::id::IdSource;
+use swarm_model::id::IdSource as _;
 use swarm_model::node_settings::Offers;
 use swarm_net::ca::Identity;
 use swarm_net::clock::{RandomIds, SystemClock};
@@ -32,14 +32,15 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::assembly::{Parts, assemble};
-use crate::autolock::{self, Lock, keeper};
+use crate::autolock::{self, Lock};
 use crate::config::{self, NodeConfig};
 use crate::daemon::{DaemonError, Ended};
 use crate::disk::{self, RESERVE_BYTES, reserve};
+use crate::features::Features;
+use crate::keys::{self, KeyRing};
+use crate::members::ReplicaMembers;
 use crate::membership::address::{self, Addresses};
 use crate::membership::certificate;
-use crate::membership::keys::{self, KeyRing};
-use crate::membership::members::ReplicaMembers;
 use crate::node::Node;
 use crate::pid_file::PidFile;
 use crate::recovery::isolation::Isolation;
@@ -48,7 +49,7 @@ use crate::recovery::{epoch, recover};
 use crate::remote::upgrader::Upgrader;
 use crate::setup::directory_lock;
 use crate::setup::kept::{self, Disposal};
-use crate::{network, proxy};
+use crate::{lock_keeper, network, proxy};
 
 /// The directory of the tasks' output.
 const LOGS: &str = "logs";
@@ -94,11 +95,14 @@ pub(crate) async fn live(
         end_tasks(&dir).await;
     }
     let given = Given { dir: &dir, offers, upgrader, frontend, config, identity, read_only };
-    let ended = serve(given, &tasks, stop).await;
+    // The parts of the node outlive its tasks, because a pull that is still running needs them.
+    let mut parts = None;
+    let ended = serve(given, &tasks, stop, &mut parts).await;
     // Stop the background tasks even after a failed start, because the next start needs the port and the tables.
     for task in tasks.shutdown(SHUTDOWN).await {
         tracing::warn!(task, "a part of the node did not shut down in time");
     }
+    drop(parts);
     if let Err(DaemonError::Recovering(order)) = ended {
         let performed = Blocking::Threads.run(move || recover::perform(&dir, &order)).await;
         if let Err(error) = performed {
@@ -155,37 +159,38 @@ async fn serve(
     given: Given<'_>,
     tasks: &TaskGroup,
     stop: &CancellationToken,
+    parts: &mut Option<Arc<Features>>,
 ) -> Result<Ended, DaemonError> {
     let (dir, read_only) = (given.dir, given.read_only.is_some());
     let mut addresses = Addresses::of(dir, &given.config);
     let (listen, frontend) = (given.config.listen, given.frontend);
     let (node, mesh) = start(given, tasks, &mut addresses).await?;
     let pid_file = PidFile::write(dir);
-    let core = node.core().clone();
-    core.catalog.set(frontend.catalog());
+    let (core, all) = (node.core().clone(), parts.insert(node.all.clone()).clone());
+    all.catalog.set(frontend.catalog());
     let (serving, is_displaced) = serve_apis(&**frontend, dir, read_only, node, tasks)?;
-    if core.fence.is_none() {
+    if core.standing.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
     }
     if !core.is_witness() {
-        support_tasks(&core, &**frontend, serving.paths, mesh.is_some().then_some(listen));
+        support_tasks(&all, &**frontend, serving.paths, mesh.is_some().then_some(listen));
     }
     if let Some(mesh) = mesh.clone() {
         core.tasks.spawn("certificate", follow_identity(mesh, core.clone()));
-        let keeper = keeper::run(core.clone(), frontend.hub());
+        let keeper = lock_keeper::run(all.encryption.clone(), frontend.hub());
         tasks.spawn("autolock", tasks.token().run_until_cancelled_owned(keeper).map(drop));
         core.tasks.spawn("address", address::follow(core.clone(), addresses));
     }
     tracing::info!(node_id = %core.id, addr = %core.addr(), "serving");
 
     let lacks_images =
-        !read_only && core.images.as_ref().is_some_and(|images| images.here().is_read_only());
+        !read_only && all.worker.images.as_ref().is_some_and(|images| images.here().is_read_only());
     let mut status = core.consensus.status();
     let fault = status.wait_for(|status| status.fault.is_some());
     let ended = tokio::select! {
         () = stop.cancelled() => Ok(Ended::Stopped),
-        () = core.dismissed.cancelled() => Ok(Ended::Left(disposal_of(&core))),
-        () = core.restart.cancelled() => Err(restart_reason(&core)),
+        () = core.standing.dismissed.cancelled() => Ok(Ended::Left(disposal_of(&core))),
+        () = core.standing.restart.cancelled() => Err(restart_reason(&all)),
         () = writable_again(dir.to_owned(), 0), if read_only => Err(DaemonError::Restart),
         // Clients that know only the usual sockets cannot connect until the node restarts.
         () = writable_again(dir.to_owned(), RESERVE_BYTES), if is_displaced => {
@@ -195,8 +200,8 @@ async fn serve(
         () = writable_again(dir.join(swarm_distribution::DIR), RESERVE_BYTES), if lacks_images => {
             Err(DaemonError::Restart)
         }
-        () = core.broken_disk.cancelled() => Err(DaemonError::Fault {
-            reason: core.disk_fault.check().err().map(|e| e.to_string()).unwrap_or_default(),
+        () = core.standing.broken_disk.cancelled() => Err(DaemonError::Fault {
+            reason: core.standing.disk_fault.check().err().map(|e| e.to_string()).unwrap_or_default(),
         }),
         fault = fault => Err(DaemonError::Fault {
             reason: fault.ok().and_then(|s| s.fault.clone()).unwrap_or_default(),
@@ -205,7 +210,7 @@ async fn serve(
     tracing::info!("stopping");
     // The API still answers during the hand-over, so that most pending changes complete.
     tokio::join!(serving.close, hand_over(&core));
-    if !core.dismissed.is_cancelled() {
+    if !core.standing.dismissed.is_cancelled() {
         core.consensus.halt().await;
     }
     if let Some(mesh) = mesh {
@@ -217,24 +222,25 @@ async fn serve(
 
 /// Starts the loops that only a node with tasks needs. `listen` is the address of the mesh, if there is one.
 fn support_tasks(
-    core: &Arc<crate::core::Core>,
+    all: &Features,
     frontend: &dyn Frontend,
     sockets: Vec<PathBuf>,
     listen: Option<std::net::SocketAddr>,
 ) {
-    let tasks = &core.tasks;
-    tasks.spawn("sampler", crate::metrics::sampling::run(core.clone()));
-    let remount = swarm_runtime::sockets::remount(core.runtimes.clone(), sockets);
+    let (core, tasks) = (&all.core, &all.core.tasks);
+    tasks.spawn("sampler", crate::metrics::sampling::run(all.metrics.clone()));
+    let remount = swarm_runtime::sockets::remount(all.worker.runtimes.clone(), sockets);
     tasks
         .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));
-    let resolver = crate::resolver::follow(core.runtimes.clone());
+    let resolver = crate::resolver::follow(all.worker.runtimes.clone());
     tasks.spawn("resolver", tasks.token().run_until_cancelled_owned(resolver).map(drop));
     if let Some(listen) = listen {
         if rustix::process::geteuid().is_root() {
-            core.tasks.spawn("networks", network::run(core.clone(), listen, frontend.traffic()));
+            core.tasks
+                .spawn("networks", network::run(all.overlay.clone(), listen, frontend.traffic()));
         }
-        core.tasks.spawn("node addresses", network::node_addresses::run(core.clone()));
-        core.tasks.spawn("proxy", proxy::run(core.clone(), listen));
+        core.tasks.spawn("node addresses", network::node_addresses::run(all.overlay.clone()));
+        core.tasks.spawn("proxy", proxy::run(all.proxying.clone(), listen));
     }
 }
 
@@ -248,10 +254,10 @@ fn serve_apis(
     tasks: &TaskGroup,
 ) -> Result<(Serving, bool), DaemonError> {
     let node = Arc::new(node);
-    let gate = swarm_gate::Gate::new(node);
-    match frontend.serve(&dir.join(api_socket::SOCKET_NAME), gate.clone(), tasks) {
+
+    match frontend.serve(&dir.join(api_socket::SOCKET_NAME), node.clone(), tasks) {
         Err(error) if read_only || unwritable::is_unwritable(&error) => {
-            Ok((frontend.serve(&api_socket::spare_socket(dir), gate, tasks)?, true))
+            Ok((frontend.serve(&api_socket::spare_socket(dir), node, tasks)?, true))
         }
         bound => Ok((bound?, false)),
     }
@@ -274,7 +280,7 @@ async fn writable_again(dir: PathBuf, least: u64) {
 /// for an election timeout.
 async fn hand_over(core: &crate::core::Core) {
     let status = core.consensus.status_now();
-    if !status.is_leader() || status.voters.len() < 2 || core.dismissed.is_cancelled() {
+    if !status.is_leader() || status.voters.len() < 2 || core.standing.dismissed.is_cancelled() {
         return;
     }
     match timeout(
@@ -292,12 +298,12 @@ async fn hand_over(core: &crate::core::Core) {
 }
 
 fn disposal_of(core: &crate::core::Core) -> Disposal {
-    if core.discards_data.is_cancelled() { Disposal::Delete } else { Disposal::Keep }
+    if core.standing.discards_data.is_cancelled() { Disposal::Delete } else { Disposal::Keep }
 }
 
 /// The reason for the restart: the recovery that a user has ordered, if any.
-fn restart_reason(core: &crate::core::Core) -> DaemonError {
-    let order = core.order.lock().unwrap_or_else(PoisonError::into_inner).take();
+fn restart_reason(all: &Features) -> DaemonError {
+    let order = all.recovery.order.lock().unwrap_or_else(PoisonError::into_inner).take();
     order.map_or(DaemonError::Restart, DaemonError::Recovering)
 }
 

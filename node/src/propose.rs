@@ -96,7 +96,7 @@ pub(crate) async fn propose_if(
     op: Op,
     patience: Duration,
 ) -> Result<Applied, ProposeError> {
-    if let Some(reason) = &core.fence {
+    if let Some(reason) = &core.standing.fence {
         return Err(ProposeError::Unavailable { reason: reason.clone() });
     }
     let started = Instant::now();
@@ -332,6 +332,7 @@ pub(crate) async fn serve_read_index(core: Arc<Core>, from: NodeId) -> Result<By
 }
 
 /// Fuzz targets for these messages.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::{Target, sample};
     use swarm_model::outcome::{Kind, Rejection};

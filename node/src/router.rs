@@ -16,6 +16,7 @@ use crate::autolock::{control, grants};
 use crate::core::Core;
 use crate::data::folders;
 use crate::doctor::peer_clocks;
+use crate::features::Features;
 use crate::federation::streams;
 use crate::identity::{signing, tunnel};
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
@@ -28,18 +29,18 @@ use crate::{dispatch, network, propose, proxy, shipping};
 pub(crate) struct Router {
     /// A weak reference, because the core owns the transport, and the transport owns the router. A strong
     /// reference would form a cycle, which would keep the port in use after a restart of the node.
-    core: Weak<Core>,
+    all: Weak<Features>,
 }
 
 impl Router {
-    /// A router for the parts of `core`.
-    pub(crate) fn new(core: &Arc<Core>) -> Self {
-        Self { core: Arc::downgrade(core) }
+    /// A router for the parts in `all`.
+    pub(crate) fn new(all: &Arc<Features>) -> Self {
+        Self { all: Arc::downgrade(all) }
     }
 
-    fn core(&self) -> Result<Arc<Core>, Refusal> {
+    fn all(&self) -> Result<Arc<Features>, Refusal> {
         let absent = || Refusal::new(RefusalCode::Unavailable, "the node is stopping");
-        self.core.upgrade().ok_or_else(absent)
+        self.all.upgrade().ok_or_else(absent)
     }
 }
 
@@ -50,13 +51,13 @@ impl Handler for Router {
         method: Method,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
-        let core = match self.core() {
-            Ok(core) => core,
+        let all = match self.all() {
+            Ok(all) => all,
             Err(refusal) => return async { Err(refusal) }.boxed(),
         };
         match from {
-            Caller::Anonymous { addr } => stranger(core, addr, method, body),
-            Caller::Node(peer) => member(core, peer, method, body),
+            Caller::Anonymous { addr } => stranger(all.core.clone(), addr, method, body),
+            Caller::Node(peer) => member(all, peer, method, body),
         }
     }
 
@@ -67,7 +68,8 @@ impl Handler for Router {
         hello: Bytes,
         stream: MessageStream,
     ) -> BoxFuture<'static, ()> {
-        let Ok(core) = self.core() else { return async {}.boxed() };
+        let Ok(all) = self.all() else { return async {}.boxed() };
+        let core = all.core.clone();
         match method {
             Method::RaftAppend | Method::RaftSnapshot => {
                 core.consensus.handle_stream(from, method, hello, stream)
@@ -80,18 +82,31 @@ impl Handler for Router {
             Method::Session => {
                 dispatch::session::serve(core, from.node_id, from.key, hello, stream).boxed()
             }
-            Method::TaskApi => tunnel::serve(core, from.node_id, hello, stream).boxed(),
-            Method::Federation => streams::serve(core, from.node_id, hello, stream).boxed(),
+            Method::TaskApi => {
+                tunnel::serve(all.access.clone(), from.node_id, hello, stream).boxed()
+            }
+            Method::Federation => {
+                streams::serve(all.streams.clone(), from.node_id, hello, stream).boxed()
+            }
             Method::VolumeMove => {
-                crate::data::transfers::link::serve(core, from.node_id, hello, stream).boxed()
+                crate::data::transfers::link::serve(all.worker.clone(), from.node_id, hello, stream)
+                    .boxed()
             }
-            Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
-            Method::LogSearch => logs::serve_search(core, hello, stream).boxed(),
-            Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
-            Method::ImageBlob => crate::images::serve::blob(core, hello, stream).boxed(),
-            Method::BackupStore => {
-                crate::data::volume_backup::peer::serve(core, from.node_id, hello, stream).boxed()
+            Method::TaskLogs => logs::serve(all.worker.clone(), hello, stream).boxed(),
+            Method::LogSearch => logs::serve_search(all.worker.clone(), hello, stream).boxed(),
+            Method::Proxy => {
+                proxy::serve(all.proxying.clone(), from.node_id, hello, stream).boxed()
             }
+            Method::ImageBlob => {
+                crate::images::serve::blob(all.worker.clone(), hello, stream).boxed()
+            }
+            Method::BackupStore => crate::data::volume_backup::peer::serve(
+                all.custody.clone(),
+                from.node_id,
+                hello,
+                stream,
+            )
+            .boxed(),
             Method::Exec
             | Method::Backup
             | Method::Enter
@@ -99,7 +114,8 @@ impl Handler for Router {
             | Method::Forward
             | Method::Volume
             | Method::Upgrade => {
-                remote::serve(core, Some(from.node_id), method, hello, stream).boxed()
+                remote::serve(all.sessions.clone(), Some(from.node_id), method, hello, stream)
+                    .boxed()
             }
             other => {
                 tracing::warn!(peer = %from.node_id, method = ?other, "a plain call arrived as a stream");
@@ -109,14 +125,14 @@ impl Handler for Router {
     }
 
     fn datagram(&self, from: Peer, payload: Bytes) {
-        if let Ok(core) = self.core() {
-            core.gossip.handle_datagram(from, &payload);
+        if let Ok(all) = self.all() {
+            all.core.gossip.handle_datagram(from, &payload);
         }
     }
 
     fn overlay_datagram(&self, from: Peer, payload: Bytes) {
-        if let Ok(core) = self.core() {
-            core.relay.deliver(from.node_id, &payload);
+        if let Ok(all) = self.all() {
+            all.overlay.relay.deliver(from.node_id, &payload);
         }
     }
 }
@@ -132,7 +148,9 @@ fn stranger(core: Arc<Core>, addr: std::net::SocketAddr, method: Method, body: B
     }
 }
 
-fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
+#[expect(clippy::too_many_lines, reason = "one arm for each method")]
+fn member(all: Arc<Features>, peer: Peer, method: Method, body: Bytes) -> Answer {
+    let core = all.core.clone();
     match method {
         Method::RaftHeartbeat
         | Method::RaftVote
@@ -151,32 +169,36 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::RenewCertificate => async move { certificate::serve(&core, peer, &body) }.boxed(),
         Method::Leave => departure::serve(core, peer, body).boxed(),
         Method::NodeStatus if *body == *network::routes::QUESTION.as_bytes() => {
-            network::routes::serve(core).boxed()
+            network::routes::serve(all.worker.clone()).boxed()
         }
         Method::NodeStatus => async move { maintenance::serve_status(&core) }.boxed(),
         Method::Clock => async move { Ok(peer_clocks::serve(&core)) }.boxed(),
         Method::Checkup => {
-            async move { remote::checkup::serve(&core, peer.role, &body).await }.boxed()
+            async move { remote::checkup::serve(&all.worker, peer.role, &body).await }.boxed()
         }
-        Method::Readmit => readmission::serve(core, peer, body).boxed(),
-        Method::Incarnation => async move { incarnation::serve(&core, peer, &body) }.boxed(),
+        Method::Readmit => readmission::serve(all.recovery.clone(), peer, body).boxed(),
+        Method::Incarnation => {
+            async move { incarnation::serve(&all.recovery, peer, &body) }.boxed()
+        }
         Method::RegistryLogin => crate::images::login::serve(core, peer, body).boxed(),
         Method::NetworkKeys => network::serve(core, peer, body).boxed(),
-        Method::ImageFind => crate::images::serve::find(core, body).boxed(),
+        Method::ImageFind => crate::images::serve::find(all.worker.clone(), body).boxed(),
         Method::SignToken => signing::serve(core, peer, body).boxed(),
-        Method::TaskTop => top::serve(core, body).boxed(),
+        Method::TaskTop => top::serve(all.worker.clone(), body).boxed(),
         Method::BackupKeys => {
             crate::data::volume_backup::keys::serve(core, peer.node_id, body).boxed()
         }
         Method::LogSinkTarget => {
             async move { shipping::calls::serve_target(&core, peer.role, &body).await }.boxed()
         }
-        Method::LogSinkStatus => async move { Ok(shipping::calls::serve_status(&core)) }.boxed(),
+        Method::LogSinkStatus => {
+            async move { Ok(shipping::calls::serve_status(&all.shipping)) }.boxed()
+        }
         Method::FolderContent => async move { folders::content::serve(&body).await }.boxed(),
         Method::Firewalls => async move { network::firewalls::serve(&core, &body).await }.boxed(),
         Method::Audit => async move { remote::audit::serve(&core, &body).await }.boxed(),
-        Method::TaskLoad => crate::metrics::load::serve(core, body).boxed(),
-        Method::Metrics => crate::metrics::remote::serve(core, body).boxed(),
+        Method::TaskLoad => crate::metrics::load::serve(all.worker.clone(), body).boxed(),
+        Method::Metrics => crate::metrics::remote::serve(all.metrics.clone(), body).boxed(),
         Method::GossipSync => async move { core.gossip.handle_sync(peer, &body) }.boxed(),
         Method::Join
         | Method::RenewExpired

@@ -127,7 +127,7 @@ impl LeaderCheck for LeaderProbe {
             let is_stuck = core.leader() == Some(core.id) && core.disk.check().is_err();
             let patience = patience(core.consensus.timing(), core.silence());
             let read = tokio::time::timeout(patience, propose::read_barrier(&core));
-            core.fence.is_none() && !is_stuck && matches!(read.await, Ok(Ok(_)))
+            core.standing.fence.is_none() && !is_stuck && matches!(read.await, Ok(Ok(_)))
         }
         .boxed()
     }

@@ -22,8 +22,8 @@ use swarm_runtime::process::{KeptFiles, WritableLayer};
 use swarm_runtime::standalone_options::StandaloneOptions;
 use swarm_runtime::{ExecRequest, Failure, TaskRuntime};
 
-use crate::core::Core;
 use crate::remote::exec::{refuse, relay};
+use crate::worker::Worker;
 
 /// Maximum number of queued messages of a session. Here, a session is the stream of an attached client or of a
 /// copy of files.
@@ -34,7 +34,7 @@ const SILENCE: Duration = Duration::from_secs(3600);
 
 /// The containers of this node. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct OwnContainers(pub(crate) Arc<Core>);
+pub(crate) struct OwnContainers(pub(crate) Arc<Worker>);
 
 impl OwnContainers {
     fn runtime(&self) -> Result<Arc<dyn TaskRuntime>, String> {
@@ -172,12 +172,12 @@ impl Containers for OwnContainers {
 
     fn attach(&self, service: ServiceId) -> BoxFuture<'_, Result<MessageStream, String>> {
         Box::pin(async move {
-            let (core, files) = (self.0.clone(), KeptFiles::of(&self.0.data_dir));
-            let attachment = core.work.run(move || files.attach(service)).await;
+            let (worker, files) = (self.0.clone(), KeptFiles::of(&self.0.data_dir));
+            let attachment = worker.work.run(move || files.attach(service)).await;
             let attachment = attachment.map_err(|error| format!("cannot attach: {error}"))?;
             let (ours, theirs) = MessageStream::pair(MESSAGES);
             self.spawn("attached client", async move {
-                let mut views = core.consensus.views();
+                let mut views = worker.consensus.views();
                 let removed = async {
                     drop(views.wait_for(|view| !view.services.contains_key(&service)).await);
                 };
@@ -189,7 +189,7 @@ impl Containers for OwnContainers {
                     () = removed => Err(String::new()),
                 };
                 match session {
-                    Ok(session) => relay(&core, SILENCE, session, (sender, receiver)).await,
+                    Ok(session) => relay(&worker, SILENCE, session, (sender, receiver)).await,
                     Err(message) => refuse(sender, Ended { code: 1, message }).await,
                 }
             });
@@ -203,28 +203,29 @@ impl Containers for OwnContainers {
         request: ExecRequest,
     ) -> BoxFuture<'a, Result<MessageStream, String>> {
         Box::pin(async move {
-            let (core, runtime) = (self.0.clone(), self.runtime()?);
-            let view = core.consensus.view();
+            let (worker, runtime) = (self.0.clone(), self.runtime()?);
+            let view = worker.consensus.view();
             let fence =
-                view.nodes.get(&core.id).map(|it| view.namespaces.fence_of(service).check(it));
+                view.nodes.get(&worker.id).map(|it| view.namespaces.fence_of(service).check(it));
             fence
                 .transpose()
                 .map_err(|why| format!("the container cannot run on this node: {why}"))?;
-            let images = core.images.clone().ok_or("this node has no images")?;
+            let images = worker.images.clone().ok_or("this node has no images")?;
             let images = images.of_tenant(view.namespaces.tenant(&service.spec.namespace))?;
             let volumes = VolumeDisk {
-                volumes: core.volumes.clone(),
-                mounts: core.mounts.clone(),
-                work: core.work,
+                volumes: worker.volumes.clone(),
+                mounts: worker.mounts.clone(),
+                work: worker.work,
             };
-            let task = TaskId::from_raw(core.draw());
-            let confinement = core.consensus.view().namespaces.confinement(&service.spec.namespace);
+            let task = TaskId::from_raw(worker.draw());
+            let confinement =
+                worker.consensus.view().namespaces.confinement(&service.spec.namespace);
             let (launch, lease) =
                 idle::launch(service, task, confinement, Arc::new(images), volumes).await?;
             let (launch, (ours, theirs)) = (Arc::new(launch), MessageStream::pair(MESSAGES));
             let written = request.input.then(|| service.spec.namespace.clone());
             if let Some(namespace) = &written {
-                core.storage.within(namespace, async {}).await?;
+                worker.storage.within(namespace, async {}).await?;
             }
             // If the daemon exits first, the next daemon removes the temporary task, because the task is not
             // assigned to this node.
@@ -236,9 +237,9 @@ impl Containers for OwnContainers {
             };
             match session.await.map_err(|failure: Failure| failure.to_line()) {
                 Ok(session) => {
-                    let copy = relay(&core, SILENCE, session, theirs.split());
+                    let copy = relay(&worker, SILENCE, session, theirs.split());
                     match &written {
-                        Some(namespace) => drop(core.storage.within(namespace, copy).await),
+                        Some(namespace) => drop(worker.storage.within(namespace, copy).await),
                         None => copy.await,
                     }
                 }
@@ -250,7 +251,7 @@ impl Containers for OwnContainers {
                 tracing::warn!(task_id = %task, %error, "cannot remove the temporary task of a copy");
             }
             // A failure is harmless, because the logs of unknown tasks are also purged later.
-            drop((core.logs.remove(task).await, lease));
+            drop((worker.logs.remove(task).await, lease));
         });
             Ok(ours)
         })

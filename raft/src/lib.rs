@@ -3,6 +3,7 @@
 //! [`Consensus`] is the whole interface; this crate exposes no openraft types. The state machine defines what a
 //! command does, and [`membership`] computes who should vote. See docs/design/raft.md.
 
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod membership;
 

@@ -4,6 +4,7 @@
 
 pub mod codec;
 pub mod feed;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod latency;
 pub mod machine;

@@ -28,7 +28,7 @@ fn find() -> Result<PathBuf> {
         return fs::canonicalize(&path).with_context(|| format!("SWARM_BIN={path:?}"));
     }
     let own = std::env::current_exe()?;
-    let is_profile = |dir: &&Path| ["debug", "release", "dist"].iter().any(|it| dir.ends_with(it));
+    let is_profile = |dir: &&Path| ["debug", "release"].iter().any(|it| dir.ends_with(it));
     let profile = own.ancestors().find(is_profile).context("not in a cargo target directory")?;
     let binary = profile.join("swarm");
     if let Some(cargo) = std::env::var_os("CARGO")

@@ -32,10 +32,10 @@ use swarm_net::task::TaskGroup;
 use swarm_net::transport::{CallError, LateHandler};
 use swarm_node::assembly::{Parts, assemble};
 use swarm_node::config::{self, NodeConfig};
+use swarm_node::keys::KeyRing;
+use swarm_node::members::ReplicaMembers;
 use swarm_node::membership::certificate;
 use swarm_node::membership::join::{JoinGrant, JoinRequest};
-use swarm_node::membership::keys::KeyRing;
-use swarm_node::membership::members::ReplicaMembers;
 use swarm_node::node::Node;
 use swarm_node::recovery::quarantine::{self, Home};
 use swarm_node::recovery::recover;
@@ -381,7 +381,7 @@ impl Cluster {
     /// When a daemon does not start.
     pub async fn restart_on_request(&mut self) -> anyhow::Result<()> {
         for (number, up) in self.world.up() {
-            if up.node.core().restart.is_cancelled() {
+            if up.node.core().standing.restart.is_cancelled() {
                 self.world.count("daemon restarted within its process");
                 self.kill(number, Kill::Process).await?;
                 self.boot(number).await?;

@@ -73,7 +73,7 @@ impl Faults {
     async fn restart_stopped(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for (number, up) in cluster.world.up() {
             let core = up.node.core();
-            let ended = core.broken_disk.is_cancelled();
+            let ended = core.standing.broken_disk.is_cancelled();
             if ended || core.consensus.status_now().fault.is_some() {
                 cluster.world.count("fault: daemon ended by its disk");
                 self.kill(cluster, number, Kill::Power).await?;
@@ -276,7 +276,7 @@ async fn until_trusted(cluster: &mut Cluster) -> anyhow::Result<()> {
         let up = cluster.world.up();
         let shut = up.iter().find(|(_, up)| !up.node.core().consensus.gate().is_open());
         let Some((number, up)) = shut else { return Ok(()) };
-        let reason = up.node.core().quarantine.borrow().clone().unwrap_or_default();
+        let reason = up.node.core().standing.quarantine.borrow().clone().unwrap_or_default();
         ensure!(
             Instant::now() < end,
             "n{number} is not in consensus after {TRUSTED_WITHIN:?}: {reason}"

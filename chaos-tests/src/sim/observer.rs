@@ -132,8 +132,9 @@ impl Observer {
         let (mut running, mut everywhere) = (BTreeSet::new(), BTreeSet::new());
         for (number, machine) in world.machines() {
             // A real daemon restarts as soon as it asks to. A simulated one waits for the next round of faults.
-            let reached = machine.up.is_some_and(|up| !up.node.core().restart.is_cancelled())
-                && leader.is_some_and(|leader| world.connected(leader, number));
+            let reached =
+                machine.up.is_some_and(|up| !up.node.core().standing.restart.is_cancelled())
+                    && leader.is_some_and(|leader| world.connected(leader, number));
             for task in machine.runtime.running() {
                 if let Some(known) = self.filled.get(&task) {
                     let task = Running { machine: number, ..*known };
@@ -153,8 +154,8 @@ impl Observer {
         for (number, machine) in world.machines() {
             let is_alone = |up: &Up| {
                 let core = up.node.core();
-                let works = !core.broken_disk.is_cancelled()
-                    && !core.restart.is_cancelled()
+                let works = !core.standing.broken_disk.is_cancelled()
+                    && !core.standing.restart.is_cancelled()
                     && core.consensus.status_now().fault.is_none();
                 works && !leading.iter().any(|leader| world.connected(*leader, number))
             };

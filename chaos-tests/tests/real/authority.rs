@@ -17,7 +17,7 @@ use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::rpc::Method;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{LateHandler, Transport as _};
-use swarm_node::membership::members::ReplicaMembers;
+use swarm_node::members::ReplicaMembers;
 
 use crate::support::{LONG, SOON, fails};
 

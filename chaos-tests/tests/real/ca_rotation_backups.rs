@@ -14,7 +14,7 @@ use swarm_native::types::{CaStatus, Info, Written};
 use swarm_net::ca::Root;
 use swarm_net::clock::SystemClock;
 use swarm_node::backup::{self, Facts, envelope};
-use swarm_node::membership::keys::ManagerKeys;
+use swarm_node::keys::ManagerKeys;
 use swarm_state::store::Position;
 
 use crate::support::{LONG, SOON, fails};

@@ -13,7 +13,6 @@ type Crate = BTreeMap<Path, Source>;
 
 /// A file with its imported names, and with every path in its code.
 struct Source {
-    file: Text,
     imports: BTreeMap<String, Path>,
     paths: BTreeSet<Path>,
 }
@@ -60,8 +59,8 @@ fn import(tokens: &[String], at: &mut usize, mut path: Path, found: &mut BTreeMa
 }
 
 impl Source {
-    fn new(file: Text) -> Self {
-        let (tokens, mut at) = (tokens(&file), 0);
+    fn new(file: &Text) -> Self {
+        let (tokens, mut at) = (tokens(file), 0);
         let (mut imports, mut paths) = (BTreeMap::new(), BTreeSet::new());
         while at < tokens.len() {
             at += 1;
@@ -82,7 +81,7 @@ impl Source {
                 paths.insert(path);
             }
         }
-        Self { file, imports, paths }
+        Self { imports, paths }
     }
 }
 
@@ -120,35 +119,52 @@ fn crates() -> BTreeMap<String, Crate> {
         }
         let mut module: Path = path.trim_end_matches(".rs").split('/').map(Into::into).collect();
         module.pop_if(|last| ["mod", "lib", "main"].contains(&last.as_str()));
-        crates.entry(folder.to_owned()).or_default().insert(module, Source::new(file));
+        crates.entry(folder.to_owned()).or_default().insert(module, Source::new(&file));
     }
     crates
 }
 
-#[test]
-fn at_most_two_files_depend_on_each_other() {
-    let mut findings = BTreeSet::new();
-    for all in crates().values() {
-        let needs = |module: &Path| -> BTreeSet<Path> {
-            let paths = all[module].paths.iter();
-            paths.filter_map(|path| definition(all, module, path, 0)).collect()
-        };
-        let needs: BTreeMap<&Path, _> = all.keys().map(|module| (module, needs(module))).collect();
-        let mut reached = BTreeMap::<&Path, BTreeSet<&Path>>::new();
-        for from in all.keys() {
-            let mut open = vec![from];
-            while let Some(next) = open.pop() {
-                let there = reached.entry(from).or_default();
-                open.extend(needs[next].iter().filter(|next| there.insert(next)));
-            }
-        }
-        for (from, there) in &reached {
-            let cycle: Vec<_> = there.iter().filter(|to| reached[**to].contains(from)).collect();
-            if cycle.len() > 2 {
-                let names: Vec<_> = cycle.iter().map(|to| all[**to].file.path.as_str()).collect();
-                findings.insert(names.join(", "));
-            }
+/// The cycles among the modules of a crate, whose paths are cut to `depth` segments.
+fn cycles(all: &Crate, depth: usize) -> BTreeSet<Vec<String>> {
+    let name = |module: &Path| module[..module.len().min(depth)].join("::");
+    let mut needs = BTreeMap::<String, BTreeSet<String>>::new();
+    for (module, source) in all {
+        let used = source.paths.iter().filter_map(|path| definition(all, module, path, 0));
+        needs.entry(name(module)).or_default().extend(used.map(|it| name(&it)));
+    }
+    let mut reached = BTreeMap::<&String, BTreeSet<&String>>::new();
+    for from in needs.keys() {
+        let mut open = vec![from];
+        while let Some(next) = open.pop() {
+            let there = reached.entry(from).or_default();
+            open.extend(needs[next].iter().filter(|next| there.insert(next)));
         }
     }
-    expect_none("files that depend on each other", &findings.into_iter().collect::<Vec<_>>());
+    let cycle = |from| {
+        reached[from]
+            .iter()
+            .filter(|to| reached[**to].contains(from))
+            .map(|to| (*to).clone())
+            .collect()
+    };
+    needs.keys().map(cycle).collect()
+}
+
+#[test]
+fn at_most_two_files_depend_on_each_other() {
+    let mut findings = Vec::new();
+    for (folder, all) in crates() {
+        let long = cycles(&all, usize::MAX).into_iter().filter(|cycle| cycle.len() > 2);
+        findings.extend(long.map(|cycle| format!("{folder}: {}", cycle.join(", "))));
+    }
+    expect_none("files that depend on each other", &findings);
+}
+
+#[test]
+fn at_most_three_folders_of_the_node_depend_on_each_other() {
+    let long = cycles(&crates()["node"], 1).into_iter().filter(|cycle| cycle.len() > 3);
+    expect_none(
+        "folders that depend on each other",
+        &Vec::from_iter(long.map(|cycle| cycle.join(", "))),
+    );
 }

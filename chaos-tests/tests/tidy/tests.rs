@@ -75,7 +75,7 @@ fn the_table_of_changes_names_what_exists_and_every_module() {
     };
     let paths = column(0).filter(|it| !begins_a_path(it));
     let modules = column(1).filter(|it| !is_module(it));
-    let steps = column(2).filter(|it| !script.contains(&format!("\nrun_{it}()")));
+    let steps = column(2).filter(|it| !script.contains(&format!("[{it}]=")));
     let unknown: Vec<_> = paths.chain(modules).chain(steps).map(str::to_owned).collect();
     expect_none("names in .ci/changes.txt that do not exist", &unknown);
 

@@ -6,6 +6,7 @@
 pub mod address;
 pub mod command;
 pub mod config_mount;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod generic;
 pub mod key_value;

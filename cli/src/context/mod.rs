@@ -11,12 +11,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use swarm_model::name::Name;
+use swarm_model::ordering::OrderBy as _;
 use swarm_native::types::PortInfo;
 use swarm_net::port::{Connector, KeyAndCertificate};
 
-pub(crate) use code::{Code, new_secret};
-
 use crate::exit::{Exit, Failure};
+
+pub(crate) use code::{Code, new_secret};
 
 /// The name that stands for the node of this machine.
 pub(crate) const LOCAL: &str = "local";
@@ -131,7 +132,7 @@ impl Context {
         };
         let named = entries.flatten().filter_map(|it| Self::named(it.file_name().to_str()?).ok());
         let mut all: Vec<_> = named.filter(Self::exists).collect();
-        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all.order_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
 

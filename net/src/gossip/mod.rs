@@ -9,6 +9,7 @@ mod codec;
 mod config;
 mod core;
 mod driver;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod health;
 mod identity;

@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
+#[cfg(any(test, feature = "testing"))]
 use swarm_model::fuzz::Target;
 use swarm_model::id::{ClusterId, NodeId};
 use tokio::sync::mpsc;
@@ -140,6 +141,7 @@ impl AsyncUdpSocket for BeaconSocket {
 }
 
 /// The fuzz target for beacons, which anybody on the network segment can send.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const BEACON: Target = Target::new(
     "net.beacon",
     |bytes| {
@@ -150,6 +152,7 @@ pub(crate) const BEACON: Target = Target::new(
     || vec![sample().encode()],
 );
 
+#[cfg(any(test, feature = "testing"))]
 fn sample() -> Beacon {
     Beacon { cluster: ClusterId::from_raw(1), node: NodeId::from_raw(2), port: 2377 }
 }

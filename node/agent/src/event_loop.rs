@@ -10,6 +10,7 @@ use swarm_model::config::ConfigSpec;
 use swarm_model::id::TaskId;
 use swarm_model::node_settings::Devices;
 use swarm_model::object::Declaration as _;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::outcome::Kind;
 use swarm_model::port::{HostPort, Port};
 use swarm_model::task::{Task, TaskStatus};
@@ -400,7 +401,7 @@ impl Agent {
         let uses = assignment.template.runtime.program().uses();
         let contents = uses.filter_map(|it| Some((it.id, ConfigSpec::of(view.used(&it)?.1)?)));
         // A spec may name one config many times.
-        let contents = contents.collect::<BTreeMap<_, _>>().into_iter();
+        let contents = contents.into_map().into_iter();
         let contents = contents.map(|(id, config)| Ok((id, config.content(&context)?)));
         contents.collect::<Result<_, _>>().map(Some)
     }

@@ -10,6 +10,7 @@ use swarm_model::config::Data;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::mount::{Mount, MountSource};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::port::Protocol;
 use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
@@ -102,7 +103,7 @@ fn environment(
     let Record { assignment, devices, .. } = record;
     let process = assignment.template.runtime.program();
     let links = StandaloneOptions::of(&assignment.template).links.into_values();
-    let mut env: BTreeMap<String, String> = links.flat_map(|link| link.variables).collect();
+    let mut env: BTreeMap<String, String> = links.flat_map(|link| link.variables).into_map();
     for (name, value) in &process.env {
         env.insert(name.clone(), template::expand(value, context)?);
     }

@@ -39,6 +39,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 
+#[cfg(any(test, feature = "testing"))]
 pub use self::record::RECORD;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use swarm_model::assignment::{Assignment, AssignmentMessage};
+use swarm_model::assignment::Assignment;
 use swarm_model::companion::CompanionSpec;
+#[cfg(any(test, feature = "testing"))]
 use swarm_model::fuzz::{Target, sample};
-use swarm_model::id::{ObjectId, TaskId};
+use swarm_model::id::TaskId;
 use swarm_model::node_settings::Devices;
 use swarm_model::pod::ContainerRole;
 use swarm_model::port::{HostPort, Port};
 use swarm_model::task::{Restarts, TaskStatus};
-use swarm_model::task_state::ObservedState;
+
 use swarm_model::task_template::OnChange;
 use swarm_net::frame::{self, FrameError};
+#[cfg(any(test, feature = "testing"))]
 use swarm_net::fuzz::message;
 
 use crate::launch::Configs;
@@ -121,7 +123,9 @@ impl Record {
 }
 
 /// The stored form of a record, for fuzzing.
+#[cfg(any(test, feature = "testing"))]
 pub const RECORD: Target = Target::new("node.agent-record", message::<Record>, || {
+    use swarm_model::{assignment::AssignmentMessage, id::ObjectId, task_state::ObservedState};
     let [_full, delta] = sample::assignments();
     let AssignmentMessage::Delta { changed, .. } = delta else { return Vec::new() };
     let record = |assignment| {

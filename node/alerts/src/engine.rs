@@ -10,6 +10,7 @@ use std::time::Duration;
 use swarm_model::alert::{
     Alert, AlertKey, AlertMessage, AlertProblem, AlertRule, AlertSeverity, AlertStep, Alerts, HOUR,
 };
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::units::{Timestamp, millis};
 
 use crate::policy::Policy;
@@ -61,7 +62,7 @@ impl Engine {
         uptime: Duration,
     ) -> Option<AlertStep> {
         let (earlier, policy) = (std::mem::take(self), Policy(table));
-        let present: BTreeMap<_, _> = problems.iter().map(|it| (it.key(), it)).collect();
+        let present = problems.iter().map(|it| (it.key(), it)).into_map();
         let mut changed = Vec::new();
         for (key, problem) in present.iter().filter(|it| it.1.caused_by.is_none()) {
             let old = earlier.onsets.get(key);
@@ -183,7 +184,7 @@ fn tell(table: &Alerts, step: &mut AlertStep, now: Timestamp) {
     if !waiting.iter().any(|it| is_grouped(it) && (!is_held || is_urgent(it))) {
         return;
     }
-    waiting.sort_by_key(|it| (it.ended_at.is_some(), Reverse(it.problem.rule.severity())));
+    waiting.order_by_key(|it| (it.ended_at.is_some(), Reverse(it.problem.rule.severity())));
     waiting.truncate(TOLD_MAX);
     step.told.extend(waiting.iter().map(|it| it.problem.key()));
     step.message = Some(AlertMessage {

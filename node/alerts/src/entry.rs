@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use swarm_model::alert::{Alert, AlertProblem, AlertSeverity, Alerts};
 use swarm_model::fnv::hash64;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 use crate::policy::Policy;
 
 /// How far a problem has come.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum AlertState {
     /// It has not lasted long enough, or another problem causes it.
@@ -26,7 +27,8 @@ pub enum AlertState {
 }
 
 /// A problem, with the state of its alert.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AlertEntry {
     /// Unique in the list. It stays the same until the alert is resolved.
@@ -62,7 +64,7 @@ pub fn entries(table: &Alerts, mut problems: Vec<AlertProblem>, now: Timestamp) 
             problem,
         }
     };
-    problems.sort_by_cached_key(|it| {
+    problems.order_by_key(|it| {
         (Reverse(it.rule.severity()), it.rule.is_of_service(), it.key().1, it.name.clone())
     });
     let present: BTreeSet<_> = problems.iter().map(AlertProblem::key).collect();

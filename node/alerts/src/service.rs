@@ -8,6 +8,7 @@ use swarm_model::anchor::{Anchor, anchor};
 use swarm_model::id::TaskId;
 use swarm_model::job::RunPhase;
 use swarm_model::meta::Version;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::standalone::unscoped;
@@ -43,11 +44,11 @@ impl<'a> Examination<'a> {
     pub(crate) fn new(view: &'a View, service: &'a Service, now: Timestamp) -> Self {
         let tasks: Vec<&Task> = view.tasks_of(service.id).map(|it| &**it).collect();
         let is_active = |run| view.runs.get(&(service.id, run)).is_some_and(|it| it.is_active());
-        let slots: BTreeMap<_, _> = tasks
+        let slots = tasks
             .chunk_by(|a, b| a.slot == b.slot)
             .filter(|own| own[0].slot.run().is_none_or(is_active))
             .filter_map(|own| Some((own[0].slot, slot::state(view, service, own, now)?)))
-            .collect();
+            .into_map();
         let ready = slots.values().filter(|it| matches!(it, SlotState::Ready)).count();
         Self { view, service, now, tasks, slots, ready }
     }

@@ -1,11 +1,11 @@
 //! The progress of a build.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// A line of a build's progress. The lines of parallel stages are interleaved.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = BuildEvent)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = BuildEvent))]
 pub enum Event {
     /// A step begins.
     #[serde(rename_all = "PascalCase")]

@@ -9,6 +9,7 @@ mod anchoring;
 pub mod autoscale;
 pub mod availability;
 pub mod backups;
+#[cfg(any(test, feature = "testing"))]
 pub mod bench;
 mod budget;
 mod counts;

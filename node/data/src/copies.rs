@@ -7,17 +7,15 @@ use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::record::{self, COPIES, RecordChange, RecordEdit};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use utoipa::ToSchema;
 
 /// The most snapshots that a node lists for one volume.
 pub const SNAPSHOTS_MAX: usize = 32;
 
 /// A place in the history of data. A copy with a greater position is newer, whatever the clocks say.
-#[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
-)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
-#[schema(as = CopyPosition)]
+#[cfg_attr(feature = "schema", schema(as = CopyPosition))]
 pub struct Position {
     /// The number of the cluster's epoch.
     pub epoch: u64,

@@ -11,6 +11,7 @@ use swarm_model::id::ObjectId;
 use swarm_model::kind::Kind;
 use swarm_model::namespace::Namespace;
 use swarm_model::object::Declaration as _;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::Service;
 use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
@@ -115,7 +116,7 @@ pub fn rule(view: &View, id: ObjectId, folder: Option<&BackupFolder>) -> BackupR
         None => volume_users::services(view, id).map(AsRef::as_ref).collect(),
     };
     users.retain(|it| !view.is_tenant(&it.spec.namespace));
-    users.sort_by_key(|it| &it.spec.name);
+    users.order_by_key(|it| &it.spec.name);
     if let Some(named) = users.iter().find_map(|it| it.spec.failover.backups.get(name(view, id))) {
         return named.clone();
     }

@@ -11,6 +11,7 @@ use swarm_model::backup::BackupFolder;
 use swarm_model::failover::ALL_DATA;
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::view::View;
 
@@ -120,7 +121,7 @@ pub fn all(view: &View) -> BTreeMap<ObjectId, BackupFolder> {
     found.retain(|(record, ..)| {
         !view.objects.contains_key(&record.id) && record.id.raw() >> 64 != 0
     });
-    found.sort_by_key(|(record, ..)| (!view.backups.contains_key(&record.id), record.slot));
+    found.order_by_key(|(record, ..)| (!view.backups.contains_key(&record.id), record.slot));
     let mut seen = BTreeSet::new();
     found.retain(|&(ref record, spec, path)| seen.insert((&spec.namespace, path, record.node)));
     let folders = found.into_iter().map(|(Record { id, slot, .. }, spec, path)| {
@@ -134,7 +135,7 @@ pub fn all(view: &View) -> BTreeMap<ObjectId, BackupFolder> {
             },
         )
     });
-    folders.collect()
+    folders.into_map()
 }
 
 /// Whether the folder can have backups. Only a task knows the path behind a template.

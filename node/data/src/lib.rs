@@ -20,7 +20,7 @@ pub mod point;
 pub mod reports;
 pub mod repositories;
 pub mod retention;
-#[doc(hidden)]
+#[cfg(any(test, feature = "testing"))]
 pub mod sample;
 pub mod slot_directories;
 pub mod tags;

@@ -4,13 +4,13 @@ use serde::{Deserialize, Serialize};
 use swarm_model::epoch::Epoch;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 use crate::copies::Position;
 use crate::origin::Origin;
 
 /// A snapshot or a backup.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RestorePoint {
     /// The name of a snapshot, or the beginning of a backup's id.
@@ -66,7 +66,8 @@ impl RestorePoint {
 }
 
 /// Snapshots and backups, oldest first.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RestorePoints {
     /// What was found or made.

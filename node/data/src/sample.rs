@@ -12,12 +12,15 @@ use swarm_model::view::View;
 use swarm_model::volume::VolumeSpec;
 use swarm_model::volume_data::VolumeData;
 
+/// The volume of the samples.
 pub const VOLUME: ObjectId = ObjectId::from_raw(7);
 
+/// The id of a node, by its number.
 pub fn node(number: u128) -> NodeId {
     NodeId::from_raw(number << 120 | number)
 }
 
+/// A time, in minutes.
 pub fn minute(number: u64) -> Timestamp {
     Timestamp::from_millis(number * 60_000)
 }

@@ -37,8 +37,8 @@ impl Federation {
         Self(Arc::new(Shared { host, tasks, parts: Mutex::default() }))
     }
 
-    /// The node.
-    pub fn host(&self) -> &Host {
+    /// The node, with its unfiltered state. Other crates get the answers in `queries`.
+    pub(crate) fn host(&self) -> &Host {
         &self.0.host
     }
 
@@ -54,7 +54,7 @@ impl Federation {
     }
 
     /// This node's only value of the type `T`, which the first call creates.
-    pub fn part<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+    pub(crate) fn part<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         let mut parts = lock(&self.0.parts);
         parts.iter().find_map(|it| it.clone().downcast().ok()).unwrap_or_else(|| {
             let part = Arc::<T>::default();

@@ -11,6 +11,7 @@ mod federation;
 mod handlers;
 pub mod hub;
 pub mod link;
+mod queries;
 pub mod site;
 pub mod tenants;
 mod transfer;

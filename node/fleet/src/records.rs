@@ -7,8 +7,8 @@ use swarm_model::config::Data;
 use swarm_model::epoch::Epoch;
 use swarm_model::labels::Labels;
 use swarm_model::name::Name;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 use crate::spec::{FleetId, FleetSpec, TransferLimits};
 
@@ -74,7 +74,8 @@ impl Site {
 }
 
 /// Whether a site gets releases and secrets.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum SiteAdmission {
     /// Not until `site approve`.
@@ -127,7 +128,8 @@ impl Fleet {
 }
 
 /// The state of a rollout.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum FleetPhase {
     /// A wave is open.
@@ -144,7 +146,8 @@ pub enum FleetPhase {
 }
 
 /// What a release does to a site.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ReleaseKind {
     /// Applies files.
@@ -307,6 +310,6 @@ impl Shares {
         self.services
             .iter()
             .map(|(service, division)| (service.clone(), division.of(site)))
-            .collect()
+            .into_map()
     }
 }

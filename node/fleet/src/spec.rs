@@ -7,7 +7,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
-use utoipa::ToSchema;
 
 use crate::error::Error;
 use crate::selector::Selector;
@@ -50,7 +49,8 @@ impl fmt::Display for FleetId {
 }
 
 /// Where a fleet runs, and how releases get there.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetSpec {
     /// The sites.
@@ -109,7 +109,8 @@ impl FleetSpec {
 }
 
 /// How a site applies a release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SiteRules {
     /// How long the release must stay healthy.
@@ -129,7 +130,8 @@ impl Default for SiteRules {
 }
 
 /// What a site does about local changes to a fleet's objects.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum DriftMode {
     /// Applies the release again.
@@ -140,7 +142,8 @@ pub enum DriftMode {
 }
 
 /// Replicas that are divided among sites.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Split {
     /// The total of each service.
@@ -157,7 +160,8 @@ impl Split {
 }
 
 /// A service that other sites may call.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetExport {
     /// The service's name in the files.
@@ -255,7 +259,8 @@ impl fmt::Display for Window {
 }
 
 /// How a site may download images and programs from its hub.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TransferLimits {
     /// The most bytes a second.

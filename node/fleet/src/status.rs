@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarm_model::name::Name;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 use crate::hub::Hub;
 use crate::records::{FleetPhase, ReleaseKind, Site, SiteAdmission, Step};
@@ -17,7 +16,8 @@ use crate::summary::{Reports, Stage};
 pub type Counts = BTreeMap<RolloutState, usize>;
 
 /// Where a site is in a rollout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum RolloutState {
     /// It has finished the soak, or the removal.
@@ -51,7 +51,8 @@ pub enum RolloutState {
 }
 
 /// The rollout of a fleet's newest release.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RolloutStatus {
     /// The state of the rollout.
@@ -73,7 +74,8 @@ pub struct RolloutStatus {
 }
 
 /// One wave of a rollout.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct WaveStatus {
     /// The wave as the user wrote it.
@@ -83,7 +85,8 @@ pub struct WaveStatus {
 }
 
 /// One site in a rollout.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SiteRollout {
     /// The site.
@@ -111,7 +114,8 @@ pub struct SiteRollout {
 }
 
 /// The state of a site, in one word. The first that applies is used.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum SiteCondition {
     /// It waits for `site approve`.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use swarm_model::name::{NAME_MAX, Name};
-use utoipa::ToSchema;
 
 use crate::spec::{FleetId, Split};
 use crate::text::clipped;
@@ -16,9 +15,10 @@ const REPORTS_BYTES_MAX: usize = SUMMARY_BYTES_MAX - 512;
 pub(crate) const MESSAGE_BYTES_MAX: usize = 400;
 
 /// The status of a site.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
-#[schema(as = SiteSummary)]
+#[cfg_attr(feature = "schema", schema(as = SiteSummary))]
 pub struct Summary {
     /// What the site is.
     pub facts: SiteFacts,
@@ -33,7 +33,8 @@ pub struct Summary {
 }
 
 /// What a site says about itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SiteFacts {
     /// The lowest version of `swarm` on its nodes.
@@ -59,7 +60,8 @@ pub struct SiteFacts {
 }
 
 /// The status of one fleet on a site.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetReport {
     /// The fleet.
@@ -85,9 +87,10 @@ pub struct FleetReport {
 }
 
 /// How far a site is with an order.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[schema(as = ReleaseStage)]
+#[cfg_attr(feature = "schema", schema(as = ReleaseStage))]
 pub enum Stage {
     /// It downloads and verifies the release.
     #[default]

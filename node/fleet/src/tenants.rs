@@ -9,6 +9,7 @@ use swarm_model::access::hub::{HubGrant, HubRole, HubUser};
 use swarm_model::access::{Access, CredentialKind, Grant, Grantee};
 use swarm_model::labels::Labels;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::tenant::{NamespaceRecord, NamespaceSpec, Tenant};
 use swarm_model::view::View;
 
@@ -123,7 +124,7 @@ fn keys(view: &View, grant: &Grant) -> Option<Vec<(Selector, String, HubUser)>> 
     let own = access.credentials_of(*account);
     let keys = own.filter(|it| it.kind == CredentialKind::Key && access.login_of(it).is_none());
     let mut keys: Vec<_> = keys.collect();
-    keys.sort_by_key(|it| it.created_at);
+    keys.order_by_key(|it| it.created_at);
     let entries = keys.into_iter().rev().take(KEYS_MAX).map(|key| {
         let grants = vec![HubGrant {
             place: grant.namespace.as_ref().map(|it| HubGrant::place_of(view, it)),

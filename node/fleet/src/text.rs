@@ -17,12 +17,14 @@ macro_rules! as_text {
             }
         }
 
+        #[cfg(feature = "schema")]
         impl utoipa::PartialSchema for $name {
             fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
                 <String as utoipa::PartialSchema>::schema()
             }
         }
 
+        #[cfg(feature = "schema")]
         impl utoipa::ToSchema for $name {}
     )*};
 }

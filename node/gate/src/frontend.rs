@@ -6,9 +6,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use swarm_net::task::TaskGroup;
 
-use crate::Gate;
 use crate::api_socket::BindError;
 use crate::autolock::hub::AskHub;
+use crate::backend::Backend;
 
 /// Serves the APIs, once for each start of the node.
 pub trait Frontend: Send + Sync {
@@ -16,7 +16,12 @@ pub trait Frontend: Send + Sync {
     ///
     /// # Errors
     /// The native socket cannot be bound. Nothing is served then.
-    fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError>;
+    fn serve(
+        &self,
+        path: &Path,
+        node: Arc<dyn Backend>,
+        tasks: &TaskGroup,
+    ) -> Result<Serving, BindError>;
 
     /// Like `serve`, for a node that waits for its key.
     ///

@@ -10,6 +10,7 @@ use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::{AccountId, CredentialId, RequestId};
 use swarm_model::meta::Revision;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::Timestamp;
 
 use crate::backend::ProposeError;
@@ -67,7 +68,7 @@ impl Gate {
         let account = AccountId::from_raw(derived_id(&format!("oidc {} {subject}", login.issuer)));
         let access = self.backend.view().access.clone();
         let grants = |group: &String| access.grants_of(Grantee::Group(group.clone()));
-        login.groups.sort_by_cached_key(|it| grants(it).next().is_none());
+        login.groups.order_by_key(|it| grants(it).next().is_none());
         login.groups.truncate(GROUPS_MAX);
         let of_groups =
             login.groups.iter().flat_map(grants).chain(access.grants_of(Grantee::Account(account)));
@@ -122,7 +123,7 @@ impl Gate {
 fn outdated(access: &Access, account: AccountId, now: Timestamp) -> Vec<AccessEdit> {
     let logins = access.credentials().values().filter(|it| it.login.is_some());
     let (mut own, others): (Vec<_>, Vec<_>) = logins.partition(|it| it.account == account);
-    own.sort_by_key(|it| std::cmp::Reverse(it.created_at));
+    own.order_by_key(|it| std::cmp::Reverse(it.created_at));
     let own = own
         .iter()
         .enumerate()

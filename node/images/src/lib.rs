@@ -65,7 +65,9 @@ pub use push::{Push, Pushed, Report};
 pub use reference::Reference;
 pub use registry::{Credentials, Fence, Login, Mirrors, RegistrySettings};
 pub use scrub::{Damage, Scrub, Scrubbed};
-pub use signatures::{Distrust, FUZZ_TARGETS, SIGNATURES_BYTES_MAX, image_pattern, keys_for};
+#[cfg(any(test, feature = "testing"))]
+pub use signatures::FUZZ_TARGETS;
+pub use signatures::{Distrust, SIGNATURES_BYTES_MAX, image_pattern, keys_for};
 pub use store::Lease;
 pub use tasks::{InUse, Tasks};
 pub use usage::{ImageUsage, Usage};

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize};
+use swarm_model::ordering::OrderBy as _;
 
 use crate::{Digest, Platform};
 
@@ -122,7 +123,7 @@ impl Index {
             return platform.fallback().map(|other| self.suiting(&other)).unwrap_or_default();
         }
         // The sort is stable: equally suitable manifests keep their order.
-        suiting.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
+        suiting.order_by_key(|(rank, _)| std::cmp::Reverse(*rank));
         suiting.into_iter().map(|(_, it)| it).collect()
     }
 

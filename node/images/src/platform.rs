@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use swarm_model::ordering::IntoMap as _;
 
 use crate::Error;
 
@@ -48,7 +49,7 @@ pub fn machines_without(offered: &[Platform]) -> BTreeMap<String, String> {
         platform.is_ok_and(fits)
     };
     let without = MACHINES.into_iter().filter(|(_, platforms)| !platforms.iter().any(can_run));
-    without.map(|(machine, platforms)| (machine.to_owned(), platforms[0].to_owned())).collect()
+    without.map(|(machine, platforms)| (machine.to_owned(), platforms[0].to_owned())).into_map()
 }
 
 /// The microarchitecture level of this processor, as the x86-64 psABI defines it.

@@ -18,6 +18,7 @@ mod dns;
 pub mod floating;
 mod frames;
 pub mod frames_port;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod guard;
 pub mod ipv6;

@@ -10,7 +10,6 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use utoipa::ToSchema;
 
 /// Senders put at most this many bytes of data into one chunk.
 pub const DATA_MAX: usize = 32 << 10;
@@ -43,7 +42,8 @@ pub enum Chunk {
 }
 
 /// The size of a terminal, in characters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Size {
     /// Number of rows.
@@ -59,7 +59,8 @@ impl Default for Size {
 }
 
 /// The result of a program.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Ended {
     /// The exit code, as in a shell: 128 plus the signal number if a signal ended the program, 127 if the program
@@ -269,6 +270,7 @@ impl<W: AsyncWrite + Unpin> ChunkWriter<W> {
 }
 
 /// The decoder, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
 

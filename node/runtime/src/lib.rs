@@ -17,11 +17,13 @@ mod exec;
 mod failure;
 mod fallback;
 mod free_ports;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod hindrance;
 mod interface;
 mod launch;
 pub mod logs;
+#[cfg(any(test, feature = "testing"))]
 mod mock;
 mod outcome;
 mod path_text;
@@ -63,6 +65,7 @@ pub use failure::Failure;
 pub use fallback::Fallback;
 pub use interface::{Interface, MAC_VARIABLE, parse_mac};
 pub use launch::{Companion, CompanionContainer, ConfigFile, FileDirs, Launch};
+#[cfg(any(test, feature = "testing"))]
 pub use mock::{Behaviour, Condition, MockEvent, MockEventKind, MockRuntime};
 pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, PodRecord, SidecarRun, Started};
 pub use probe::{Answer, ProbeStream, probe_over};

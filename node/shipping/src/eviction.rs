@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 
+use swarm_model::ordering::OrderBy as _;
 use swarm_runtime::logs::{LogFile, Spool};
 
 use crate::source::Source;
@@ -40,7 +41,7 @@ fn victims(sources: &BTreeMap<String, Source>, spool: &Spool, limit: u64) -> Vec
     }
     let (room, mut victims) = (spool.room(limit, used), Vec::new());
     for (_, files) in groups.values_mut().flat_map(BTreeMap::values_mut).filter(|_| used > room) {
-        files.sort_by_key(|it| Reverse((it.0.modified, it.0.sequence)));
+        files.order_by_key(|it| Reverse((it.0.modified, it.0.sequence)));
     }
     while used > room
         && let Some(services) =

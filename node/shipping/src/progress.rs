@@ -6,9 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::ObjectId;
 use swarm_model::log_sink::{LogKind, LogSelector};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::{Timestamp, millis};
 use swarm_runtime::logs::{FileForm, LogStream};
-use utoipa::ToSchema;
 
 use crate::reader::Stretch;
 use crate::record::{Origin, Record};
@@ -23,7 +23,8 @@ const STRETCHES_MAX: usize = 256;
 pub type SinkStatuses = BTreeMap<ObjectId, SinkStatus>;
 
 /// The state of a sink on one node. The counters survive restarts.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SinkStatus {
     /// The sink.
@@ -234,7 +235,7 @@ impl Progress {
         };
         let last = turn(next).map_or_else(|| next.clone(), |index| self.turns.remove(index));
         waiting.retain(|it| it.0.group() == last.group());
-        waiting.sort_by_key(|&(origin, _, _, cursor)| {
+        waiting.order_by_key(|&(origin, _, _, cursor)| {
             let slot = (&origin.service, &origin.slot);
             (slot <= (&last.service, &last.slot), slot, cursor.waiting_since)
         });

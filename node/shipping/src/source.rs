@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::TaskId;
 use swarm_model::log_sink::LogKind;
+use swarm_model::ordering::OrderBy as _;
 use swarm_runtime::logs::{FileForm, LogFile, Spool};
 
 use crate::journal;
@@ -95,7 +96,7 @@ impl Source {
         if files.is_empty() && !dir.exists() {
             self.dir = None;
         }
-        files.sort_by_key(|it| it.sequence);
+        files.order_by_key(|it| it.sequence);
         let old = std::mem::replace(&mut self.ring, files);
         old.iter().any(|it| !self.has_in_ring(it.sequence))
     }
@@ -131,7 +132,7 @@ impl Source {
     pub(crate) fn files(&self, first: u64) -> Vec<&LogFile> {
         let mut all: Vec<_> =
             self.ring.iter().chain(&self.held).filter(|it| it.sequence >= first).collect();
-        all.sort_by_key(|it| (it.sequence, Reverse((it.form, it.bytes))));
+        all.order_by_key(|it| (it.sequence, Reverse((it.form, it.bytes))));
         all
     }
 
@@ -162,7 +163,7 @@ impl Source {
                 self.held.extend(spool.link(name, file));
             }
         }
-        self.held.sort_by_key(|it| (it.sequence, Reverse(it.form)));
+        self.held.order_by_key(|it| (it.sequence, Reverse(it.form)));
         let mut previous = None;
         self.held.retain(|it| {
             let is_needed =

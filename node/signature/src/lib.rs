@@ -3,6 +3,7 @@
 
 pub mod bundle;
 mod error;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod image;
 mod key;

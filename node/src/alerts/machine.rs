@@ -10,6 +10,7 @@ use swarm_model::view::View;
 use super::table;
 use crate::core::Core;
 use crate::doctor::{self, Inputs};
+use crate::metrics::part::Metrics;
 
 /// The time between two runs of the checks of `swarm doctor`.
 const CHECKUP: Duration = Duration::from_secs(300);
@@ -25,36 +26,40 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) async fn report(&mut self, core: &Core, view: &View, uptime: Duration) {
+    pub(super) async fn report(&mut self, metrics: &Metrics, view: &View, uptime: Duration) {
         let policy = Policy(&view.alerts);
         if uptime - self.reported_at < policy.interval() * PAUSE {
             return;
         }
-        let known = view.alerts.reports.get(&core.id).map_or(&[][..], Vec::as_slice);
+        let known = view.alerts.reports.get(&metrics.id).map_or(&[][..], Vec::as_slice);
         let is_inherited =
             self.checked_at.is_zero() && known.iter().any(|it| it.rule == AlertRule::Doctor);
         if (is_inherited || uptime - self.checked_at >= CHECKUP)
             && policy.rule(AlertRule::Doctor, None).enabled
         {
-            self.failed_check = failed_check(core).await;
+            self.failed_check = failed_check(metrics).await;
             self.checked_at = uptime;
         }
-        let Some(facts) = self.facts(core) else { return };
-        let name = NodeNames::of(view).get(core.id).to_string();
-        let found =
-            machine_problems(&view.alerts, (core.id, name.as_str()), &facts, core.clock.now());
+        let Some(facts) = self.facts(metrics) else { return };
+        let name = NodeNames::of(view).get(metrics.id).to_string();
+        let found = machine_problems(
+            &view.alerts,
+            (metrics.id, name.as_str()),
+            &facts,
+            metrics.clock.now(),
+        );
         if !found.iter().map(|it| &it.summary).eq(known.iter().map(|it| &it.summary)) {
             self.reported_at = uptime;
-            if let Err(error) = table::report(core, AlertEdit::Report(core.id, found)).await {
+            if let Err(error) = table::report(metrics, AlertEdit::Report(metrics.id, found)).await {
                 tracing::debug!(error, "cannot report the problems of this machine yet");
             }
         }
     }
 
     /// `None` before the first sample.
-    fn facts(&self, core: &Core) -> Option<MachineFacts> {
-        let (gauges, sinks) = (core.sampler.gauges()?, core.shipping.status());
-        let identity = core.identity.borrow();
+    fn facts(&self, metrics: &Metrics) -> Option<MachineFacts> {
+        let (gauges, sinks) = (metrics.sampler.gauges()?, metrics.shipper.status());
+        let identity = metrics.identity.borrow();
         Some(MachineFacts {
             disk: gauges.disk.map(|it| (it.total, it.available)),
             disk_full_in: gauges.disk_full_in,

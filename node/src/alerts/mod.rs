@@ -3,6 +3,7 @@
 mod courier;
 mod destination;
 mod machine;
+pub(crate) mod part;
 pub(crate) mod quorum;
 pub(crate) mod requests;
 mod smtp;
@@ -13,14 +14,14 @@ use std::sync::Arc;
 
 use swarm_runtime::blocking::Blocking;
 
-use crate::core::Core;
+use crate::alerts::part::Alerts;
 
 /// Runs until the daemon stops. A simulated node has no machine and no receivers.
-pub(crate) async fn run(core: Arc<Core>) {
-    if core.work == Blocking::Inline {
+pub(crate) async fn run(alerts: Arc<Alerts>) {
+    if alerts.work == Blocking::Inline {
         return;
     }
     let (local, messages) = tokio::sync::watch::channel(Vec::new());
-    let work = async { tokio::join!(watch::run(&core, local), courier::run(&core, messages)) };
-    core.tasks.token().run_until_cancelled(Box::pin(work)).await;
+    let work = async { tokio::join!(watch::run(&alerts, local), courier::run(&alerts, messages)) };
+    alerts.tasks.token().run_until_cancelled(Box::pin(work)).await;
 }

@@ -25,7 +25,7 @@ use crate::propose;
 const PROBE: Duration = Duration::from_secs(8);
 
 /// Makes the node check its slots, because a trial of this machine's TPM has failed.
-pub(super) static TPM_FAILED: tokio::sync::Notify = tokio::sync::Notify::const_new();
+pub(crate) static TPM_FAILED: tokio::sync::Notify = tokio::sync::Notify::const_new();
 
 /// The edit for `request`. Marks a key that it draws as unread, if a power cut could make that key unobtainable.
 pub(crate) async fn plan(

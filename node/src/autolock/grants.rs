@@ -17,7 +17,7 @@ use swarm_net::transport::Peer;
 use super::messages::{LockAsk, LockGrant, UnlockAsk, UnlockSubnet};
 use super::unlock_key::UnlockKey;
 use crate::core::Core;
-use crate::membership::keys::ManagerKeys;
+use crate::keys::ManagerKeys;
 use crate::membership::sealing;
 use crate::propose;
 
@@ -34,14 +34,14 @@ pub(super) fn malformed(error: FrameError) -> Refusal {
     Refusal::new(RefusalCode::Malformed, error.to_string())
 }
 
-pub(super) fn is_manager(view: &View, node: NodeId) -> bool {
+pub(crate) fn is_manager(view: &View, node: NodeId) -> bool {
     view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager)
 }
 
 /// Decrypts the unlock key `id`.
 pub(crate) async fn open(core: &Core, id: SealingKeyId) -> Result<UnlockKey, String> {
     let view = core.consensus.view();
-    if !is_manager(&view, core.id) || core.fence.is_some() {
+    if !is_manager(&view, core.id) || core.standing.fence.is_some() {
         return Err("only managers have the unlock key".to_owned());
     }
     let sealed = view.autolock.as_ref().and_then(|it| it.keys.iter().find(|it| it.0 == id));
@@ -74,7 +74,7 @@ pub(crate) fn for_restored(
 }
 
 /// Gets this node's grant from a manager.
-pub(super) async fn obtain(core: &Core, ask: &LockAsk) -> Result<LockGrant, String> {
+pub(crate) async fn obtain(core: &Core, ask: &LockAsk) -> Result<LockGrant, String> {
     // A manager that opens the key now also stores the sealing key, which it needs when it starts alone.
     let mut result = open(core, ask.key).await.map(|it| it.grant(core.id, &ask.subnets));
     let view = core.consensus.view();

@@ -13,31 +13,31 @@ use swarm_net::quic::Contacts;
 use super::messages::LockGrant;
 use crate::config::{self, ConfigError};
 
-pub(super) const FILE: &str = "autolock.json";
+pub(crate) const FILE: &str = "autolock.json";
 const SLOT: &str = "autolock slot";
 const KEYS: &str = "autolock keys";
-pub(super) const FIRST: &str = "first unlock key";
+pub(crate) const FIRST: &str = "first unlock key";
 
 /// The node's key, encrypted with a key that is not on the disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     /// What the TPM, a manager or the hub needs in order to return the slot's key.
-    pub(super) ticket: Data,
+    pub(crate) ticket: Data,
     wrapped: Data,
 }
 
 impl Slot {
-    pub(super) fn new(ticket: Data, with: &[u8; 32], key: &Key) -> Self {
+    pub(crate) fn new(ticket: Data, with: &[u8; 32], key: &Key) -> Self {
         Self { ticket, wrapped: Key::from_bytes(*with).seal(SLOT, key.expose()).into() }
     }
 
-    pub(super) fn open(&self, with: &[u8; 32]) -> Option<Key> {
+    pub(crate) fn open(&self, with: &[u8; 32]) -> Option<Key> {
         let key = Key::from_bytes(*with).open(SLOT, self.wrapped.as_slice())?;
         Some(Key::from_bytes(key[..].try_into().ok()?))
     }
 
-    pub(super) fn holds(&self, with: &[u8; 32], key: &Key) -> bool {
+    pub(crate) fn holds(&self, with: &[u8; 32], key: &Key) -> bool {
         self.open(with).as_ref() == Some(key)
     }
 }
@@ -47,35 +47,35 @@ impl Slot {
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct KeyFile {
     /// The unlock key behind `by_key` and `by_peers`.
-    pub(super) unlock_key: SealingKeyId,
+    pub(crate) unlock_key: SealingKeyId,
     /// The cluster's setting when the node's key was drawn.
-    pub(super) methods: UnlockMethods,
+    pub(crate) methods: UnlockMethods,
     /// All keys of the node's files, encrypted with the node's key.
     keys: Data,
-    pub(super) by_key: Slot,
-    pub(super) by_tpm: Option<Slot>,
-    pub(super) by_peers: Option<Slot>,
-    pub(super) by_hub: Option<Slot>,
+    pub(crate) by_key: Slot,
+    pub(crate) by_tpm: Option<Slot>,
+    pub(crate) by_peers: Option<Slot>,
+    pub(crate) by_hub: Option<Slot>,
     /// The certificate of the oldest CA that a manager still uses.
-    pub(super) authority: Data,
-    pub(super) managers: Vec<NodeId>,
-    pub(super) contacts: Contacts,
+    pub(crate) authority: Data,
+    pub(crate) managers: Vec<NodeId>,
+    pub(crate) contacts: Contacts,
     /// The variables of the proxy.
-    pub(super) proxy: BTreeMap<String, String>,
+    pub(crate) proxy: BTreeMap<String, String>,
     /// The site's record of its hub.
-    pub(super) membership: Data,
+    pub(crate) membership: Data,
     /// The unlock key of `init`, encrypted with the node's key, until the cluster has stored it.
-    pub(super) first: Option<Data>,
+    pub(crate) first: Option<Data>,
 }
 
 /// The node's key: the newest key of its files.
-pub(super) fn newest(keys: &Keys) -> Option<&Key> {
+pub(crate) fn newest(keys: &Keys) -> Option<&Key> {
     keys.current.as_ref().or(keys.older.first())
 }
 
 impl KeyFile {
     /// A file that only the unlock key opens.
-    pub(super) fn new(grant: &LockGrant, methods: UnlockMethods, key: &Key) -> Self {
+    pub(crate) fn new(grant: &LockGrant, methods: UnlockMethods, key: &Key) -> Self {
         Self {
             unlock_key: grant.key,
             methods,
@@ -94,6 +94,7 @@ impl KeyFile {
     }
 
     /// An example for the fuzzer.
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sample() -> Vec<u8> {
         let grant = LockGrant::sample();
         let file = Self::new(&grant, UnlockMethods::default(), &Key::from_bytes([3; 32]));
@@ -101,32 +102,33 @@ impl KeyFile {
     }
 
     /// Whether `bytes` are a file that opens like the sample.
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn opens_like_sample(bytes: &[u8]) -> bool {
         let file = serde_json::from_slice::<Self>(bytes).ok();
         file.and_then(|it| it.keys(&it.by_key.open(&[1; 32])?)).is_some()
     }
 
-    pub(super) fn load(dir: &Path) -> Result<Option<Self>, ConfigError> {
+    pub(crate) fn load(dir: &Path) -> Result<Option<Self>, ConfigError> {
         config::load(&dir.join(FILE))
     }
 
-    pub(super) fn save(&self, dir: &Path) -> Result<(), ConfigError> {
+    pub(crate) fn save(&self, dir: &Path) -> Result<(), ConfigError> {
         crate::disk::reserve::lend(dir, &|| config::save(&dir.join(FILE), self))
     }
 
     /// The keys of the node's files, if `key` is the node's key.
-    pub(super) fn keys(&self, key: &Key) -> Option<Keys> {
+    pub(crate) fn keys(&self, key: &Key) -> Option<Keys> {
         Keys::from_bytes(&key.open(KEYS, self.keys.as_slice())?)
     }
 
-    pub(super) fn set_keys(&mut self, key: &Key, keys: &Keys) {
+    pub(crate) fn set_keys(&mut self, key: &Key, keys: &Keys) {
         if self.keys(key).as_ref() != Some(keys) {
             self.keys = key.seal(KEYS, &keys.to_bytes()).into();
         }
     }
 
     /// The methods that have a slot.
-    pub(super) fn ready(&self) -> UnlockMethods {
+    pub(crate) fn ready(&self) -> UnlockMethods {
         UnlockMethods {
             tpm: self.by_tpm.as_ref().and(self.methods.tpm),
             peers: self.by_peers.is_some(),

@@ -17,7 +17,7 @@ use crate::config::ConfigError;
 use crate::error_text::with_sources;
 
 /// The message for a slot that its key does not open.
-pub(super) const MISMATCH: &str = "the returned key does not fit autolock.json";
+pub(crate) const MISMATCH: &str = "the returned key does not fit autolock.json";
 
 /// The device or socket of the TPM.
 pub(super) fn tpm_place() -> PathBuf {
@@ -41,7 +41,7 @@ fn name(dir: &Path) -> String {
 }
 
 /// Puts the two newest keys into the keyring. One of them opens the key file before and after its replacement.
-pub(super) fn remember(dir: &Path, keys: &Keys) -> io::Result<()> {
+pub(crate) fn remember(dir: &Path, keys: &Keys) -> io::Result<()> {
     let mut bytes = swarm_file::Bytes::new(Vec::with_capacity(64));
     keys.current.iter().chain(&keys.older).take(2).for_each(|it| bytes.extend(it.expose()));
     keyring::store(&name(dir), &bytes)
@@ -105,7 +105,7 @@ pub fn resume(dir: &Path) -> Result<(), String> {
 }
 
 /// Replaces the key file, and then uses `keys`.
-pub(super) fn store(dir: &Path, mut file: KeyFile, keys: &Keys) -> Result<(), ConfigError> {
+pub(crate) fn store(dir: &Path, mut file: KeyFile, keys: &Keys) -> Result<(), ConfigError> {
     newest(keys).inspect(|key| file.set_keys(key, keys));
     remember(dir, keys).ok();
     if KeyFile::load(dir).ok().flatten().as_ref() != Some(&file) {

@@ -40,6 +40,7 @@ pub struct LockGrant {
 
 impl LockGrant {
     /// An example for the fuzzer.
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sample() -> Self {
         let key = SealingKeyId::from_raw(7);
         Self { key, by_key: [1; 32], by_peers: [2; 32], ticket: vec![1; 40].into() }

@@ -4,12 +4,11 @@
 
 pub(crate) mod control;
 pub(crate) mod grants;
-pub(crate) mod keeper;
 pub(crate) mod key_file;
 pub(crate) mod local;
 pub(crate) mod locked;
 pub mod messages;
-mod slots;
+pub(crate) mod slots;
 pub(crate) mod tpm;
 pub mod unlock_key;
 pub(crate) mod unread;

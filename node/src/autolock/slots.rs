@@ -13,7 +13,7 @@ use crate::core::Core;
 use crate::membership::{interfaces, reach};
 
 /// The subnets from which this node calls the other members.
-pub(super) fn subnets(core: &Core, managers: &[swarm_model::id::NodeId]) -> Vec<UnlockSubnet> {
+pub(crate) fn subnets(core: &Core, managers: &[swarm_model::id::NodeId]) -> Vec<UnlockSubnet> {
     let peers = core.peers();
     let sources = managers.iter().filter_map(|it| interfaces::source_towards(*peers.get(it)?));
     let own: Vec<IpAddr> = sources.chain([core.addr().ip()]).collect();
@@ -23,7 +23,7 @@ pub(super) fn subnets(core: &Core, managers: &[swarm_model::id::NodeId]) -> Vec<
 }
 
 /// Fills each slot that the file's methods name, and returns what has failed.
-pub(super) async fn fill(
+pub(crate) async fn fill(
     core: &Core,
     ask_hub: AskHub,
     file: &mut KeyFile,
@@ -57,7 +57,7 @@ pub(super) async fn fill(
 }
 
 /// The beginning of a problem with the TPM.
-pub(super) const TPM_FAILED: &str = "tpm: ";
+pub(crate) const TPM_FAILED: &str = "tpm: ";
 
 /// `None` on a machine that never had a TPM.
 fn of_tpm(old: Option<Slot>, key: &Key, pcrs: u32) -> Result<Option<Slot>, String> {

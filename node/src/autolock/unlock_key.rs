@@ -35,7 +35,7 @@ impl UnlockKey {
         self.0.id()
     }
 
-    pub(super) fn of_bytes(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn of_bytes(bytes: &[u8]) -> Option<Self> {
         Some(Self(SealKey::from_bytes(bytes.try_into().ok()?)))
     }
 

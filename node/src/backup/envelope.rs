@@ -226,6 +226,7 @@ fn derive(
     Ok((LessSafeKey::new(key), check))
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
 

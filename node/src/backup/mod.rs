@@ -20,7 +20,7 @@ use swarm_model::units::Timestamp;
 use swarm_state::machine::Machine;
 use swarm_state::store::Position;
 
-use crate::membership::keys::ManagerKeys;
+use crate::keys::ManagerKeys;
 
 /// The newest format of the manifest.
 pub const FORMAT: u32 = 1;
@@ -277,6 +277,7 @@ fn read_manifest(archive: &[u8]) -> Result<(Manifest, &[u8]), BackupError> {
     Ok((manifest.map_err(|error| altered(format!("the manifest ({error})")))?, parts))
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::command::{Command, Op};
     use swarm_model::fuzz::{Target, sample};

@@ -7,8 +7,8 @@ use std::path::Path;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::backup::{self, envelope};
-use crate::core::Core;
 use crate::recovery::running_node;
+use crate::worker::Worker;
 
 /// The same file as that of `swarm backup create --plain`. The repository encrypts it.
 pub(crate) const STATE: &str = "cluster.swarmbak";
@@ -18,15 +18,15 @@ pub(super) const WARNINGS: &str = "warnings.txt";
 
 /// Fills the empty, private directory `dir`. A missing image does not keep the state from being saved.
 /// The state has all keys of the cluster, so its file stays empty, and its content is returned in memory.
-pub(crate) async fn fill(core: &Core, dir: &Path) -> Result<File, String> {
+pub(crate) async fn fill(worker: &Worker, dir: &Path) -> Result<File, String> {
     // The state of a deposed leader must not become the newest backup.
-    crate::propose::read_barrier(core).await.map_err(|it| it.to_string())?;
-    let archive = running_node::backup(core, false).await.map_err(|it| it.to_string())?;
+    crate::propose::read_barrier(worker).await.map_err(|it| it.to_string())?;
+    let archive = running_node::backup(worker, false).await.map_err(|it| it.to_string())?;
     let verify = move || Ok((backup::read(&archive)?.machine, envelope::seal(archive, None)?));
     let (machine, file) =
-        core.work.run(verify).await.map_err(|it: backup::BackupError| it.to_string())?;
+        worker.work.run(verify).await.map_err(|it: backup::BackupError| it.to_string())?;
     let (dir, mut warnings) = (dir.to_owned(), Vec::new());
-    if let Some(images) = &core.images {
+    if let Some(images) = &worker.images {
         warnings = Box::pin(images.stage(machine.view(), &dir.join(IMAGES))).await;
     }
     let write = move || {
@@ -36,7 +36,7 @@ pub(crate) async fn fill(core: &Core, dir: &Path) -> Result<File, String> {
         let mut state = File::from(memfd_create("state", MemfdFlags::CLOEXEC)?);
         state.write_all(&file).map(|()| state)
     };
-    core.work.run(write).await.map_err(|why| format!("cannot prepare the backup: {why}"))
+    worker.work.run(write).await.map_err(|why| format!("cannot prepare the backup: {why}"))
 }
 
 /// Empties the state that an interrupted backup of an older program has left in `dir`. Blocks on the disk.

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::core::Core;
 use crate::propose;
+use crate::worker::Worker;
 
 const TICK: Duration = Duration::from_secs(1);
 /// The longest time between two renewals.
@@ -30,18 +31,18 @@ fn leases(core: &Core, view: &View) -> Vec<(ObjectId, Lease)> {
 }
 
 /// Runs while a policy asks for failovers, and otherwise has no timer.
-pub(super) async fn run(core: &Core) {
-    let mut views = core.consensus.cluster_views();
+pub(super) async fn run(worker: &Worker) {
+    let mut views = worker.consensus.cluster_views();
     let is_needed = |view: &View| {
         view.backups.values().any(|it| it.policy.restore_after_ms.is_some())
-            || !leases(core, view).is_empty()
+            || !leases(worker, view).is_empty()
     };
     // The watchdog of an earlier daemon may have leases that this state no longer needs.
-    let mut has_watchdog = Leases::may_be_enforced(&memory::memory_dir(&core.data_dir));
+    let mut has_watchdog = Leases::may_be_enforced(&memory::memory_dir(&worker.data_dir));
     loop {
-        while has_watchdog && !is_needed(&core.consensus.view()) {
-            if propose::read_barrier(core).await.is_ok() && !is_needed(&core.consensus.view()) {
-                has_watchdog = !instruct_watchdog(core, &[], Instant::now()).await;
+        while has_watchdog && !is_needed(&worker.consensus.view()) {
+            if propose::read_barrier(worker).await.is_ok() && !is_needed(&worker.consensus.view()) {
+                has_watchdog = !instruct_watchdog(worker, &[], Instant::now()).await;
             }
             sleep(TICK).await;
         }
@@ -49,20 +50,20 @@ pub(super) async fn run(core: &Core) {
             return;
         }
         let renewed = watch::Sender::new(Instant::now());
-        let work = Box::pin(join(renew(core, &renewed), enforce(core, &renewed)));
+        let work = Box::pin(join(renew(worker, &renewed), enforce(worker, &renewed)));
         tokio::select! {
             biased;
             () = async { drop(views.wait_for(|view| !is_needed(view)).await) } => {}
             _ = work => {}
         }
-        has_watchdog = !instruct_watchdog(core, &[], Instant::now()).await;
+        has_watchdog = !instruct_watchdog(worker, &[], Instant::now()).await;
     }
 }
 
-async fn renew(core: &Core, renewed: &watch::Sender<Instant>) {
+async fn renew(worker: &Worker, renewed: &watch::Sender<Instant>) {
     let mut watched = Vec::new();
     loop {
-        let (asked, present) = (Instant::now(), leases(core, &core.consensus.view()));
+        let (asked, present) = (Instant::now(), leases(worker, &worker.consensus.view()));
         let shortest = present.iter().map(|(_, it)| it.term).min();
         let is_due =
             shortest.is_some_and(|it| renewed.borrow().elapsed() >= (it / 8).min(RENEWAL_MAX));
@@ -70,19 +71,19 @@ async fn renew(core: &Core, renewed: &watch::Sender<Instant>) {
             renewed.send_replace(asked);
         }
         // Until its first renewal, a daemon leaves the watchdog the times of its predecessor.
-        if present != watched && core.holds.is_confirmed() {
+        if present != watched && worker.holds.is_confirmed() {
             let since = *renewed.borrow();
-            instruct_watchdog(core, &present, since).await;
+            instruct_watchdog(worker, &present, since).await;
             watched = present;
         }
-        if (is_due || !core.holds.is_confirmed())
-            && propose::read_barrier(core).await.is_ok()
-            && is_up(&core.consensus.view(), core.id)
+        if (is_due || !worker.holds.is_confirmed())
+            && propose::read_barrier(worker).await.is_ok()
+            && is_up(&worker.consensus.view(), worker.id)
         {
-            watched = leases(core, &core.consensus.view());
-            if instruct_watchdog(core, &watched, asked).await {
+            watched = leases(worker, &worker.consensus.view());
+            if instruct_watchdog(worker, &watched, asked).await {
                 renewed.send_replace(asked);
-                core.holds.confirm();
+                worker.holds.confirm();
             }
         }
         sleep(TICK).await;
@@ -90,17 +91,21 @@ async fn renew(core: &Core, renewed: &watch::Sender<Instant>) {
 }
 
 /// Returns whether the watchdog has the leases.
-async fn instruct_watchdog(core: &Core, leases: &[(ObjectId, Lease)], renewed: Instant) -> bool {
-    let view = core.consensus.view();
+async fn instruct_watchdog(
+    worker: &Worker,
+    leases: &[(ObjectId, Lease)],
+    renewed: Instant,
+) -> bool {
+    let view = worker.consensus.view();
     let managers = view.nodes.values().filter(|it| it.spec.role == Role::Manager);
-    let terms = leases.iter().map(|(id, it)| (core.volumes.files_path(*id), it.term + it.grace));
+    let terms = leases.iter().map(|(id, it)| (worker.volumes.files_path(*id), it.term + it.grace));
     let leases = Leases {
         terms: terms.collect(),
-        data_dir: core.data_dir.clone(),
-        memory_dir: memory::memory_dir(&core.data_dir),
-        managers: managers.map(|it| it.id).filter(|it| *it != core.id).collect(),
+        data_dir: worker.data_dir.clone(),
+        memory_dir: memory::memory_dir(&worker.data_dir),
+        managers: managers.map(|it| it.id).filter(|it| *it != worker.id).collect(),
     };
-    for runtime in core.runtimes.iter() {
+    for runtime in worker.runtimes.iter() {
         if let Err(error) = runtime.enforce(leases.clone(), renewed.elapsed()).await {
             tracing::warn!(%error, "cannot pass the leases of volumes to the watchdog");
             return false;
@@ -109,41 +114,42 @@ async fn instruct_watchdog(core: &Core, leases: &[(ObjectId, Lease)], renewed: I
     true
 }
 
-async fn enforce(core: &Core, renewed: &watch::Sender<Instant>) {
+async fn enforce(worker: &Worker, renewed: &watch::Sender<Instant>) {
     // Each hold, with the time at which its users are killed.
     let mut fenced: BTreeMap<ObjectId, (Hold, Instant)> = BTreeMap::new();
     loop {
         let since = *renewed.borrow();
-        let (view, mut expired) = (core.consensus.view(), Vec::new());
-        let longest = if core.holds.is_confirmed() { Duration::MAX } else { UNCONFIRMED_MAX };
-        for (id, Lease { term, grace }) in leases(core, &view) {
-            if since.elapsed() >= term.min(longest) || is_revoked(&view, id, core.id) {
+        let (view, mut expired) = (worker.consensus.view(), Vec::new());
+        let longest = if worker.holds.is_confirmed() { Duration::MAX } else { UNCONFIRMED_MAX };
+        for (id, Lease { term, grace }) in leases(worker, &view) {
+            if since.elapsed() >= term.min(longest) || is_revoked(&view, id, worker.id) {
                 expired.push(id);
                 fenced.entry(id).or_insert_with(|| {
                     tracing::warn!(volume_id = %id, "stopping the users of a volume that may fail over");
-                    (core.holds.hold(vec![id], wait_reason(&view, id)), since + term.min(longest) + grace)
+                    (worker.holds.hold(vec![id], wait_reason(&view, id)), since + term.min(longest) + grace)
                 });
             }
         }
         let is_leaving = |id| {
-            is_revoked(&view, id, core.id)
-                || !holds(&view, id, core.id)
-                    && swarm_data::volume_users::user(&view, core.id, id).is_some()
+            is_revoked(&view, id, worker.id)
+                || !holds(&view, id, worker.id)
+                    && swarm_data::volume_users::user(&view, worker.id, id).is_some()
         };
         fenced.retain(|id, _| expired.contains(id) || is_leaving(*id));
         drop(view);
         for (id, (hold, deadline)) in &fenced {
             if Instant::now() >= *deadline && !hold.is_quiet() {
-                kill_writers(core, *id).await;
+                kill_writers(worker, *id).await;
             }
         }
         sleep(TICK).await;
     }
 }
 
-async fn kill_writers(core: &Core, id: ObjectId) {
-    for runtime in core.runtimes.iter() {
-        let writers = runtime.writers(vec![core.volumes.files_path(id)]).await.unwrap_or_default();
+async fn kill_writers(worker: &Worker, id: ObjectId) {
+    for runtime in worker.runtimes.iter() {
+        let writers =
+            runtime.writers(vec![worker.volumes.files_path(id)]).await.unwrap_or_default();
         let kills = writers.iter().map(|it| runtime.stop(it.run, Signal::KILL, Duration::ZERO));
         // The next tick repeats a kill that has failed.
         drop(tokio::time::timeout(TICK, futures::future::join_all(kills)).await);

@@ -10,6 +10,7 @@ use swarm_model::view::View;
 use swarm_volumes::{Folder, exact, marks};
 
 use crate::core::Core;
+use crate::worker::Worker;
 
 /// Files that are fit for a copy.
 pub(super) struct LiveFiles {
@@ -21,14 +22,14 @@ pub(super) struct LiveFiles {
 }
 
 impl LiveFiles {
-    pub(super) fn of(core: &Core, id: ObjectId) -> Result<Self, String> {
-        let view = core.consensus.view();
+    pub(super) fn of(worker: &Worker, id: ObjectId) -> Result<Self, String> {
+        let view = worker.consensus.view();
         let Some(folder) = of_plan(&view, id) else {
-            core.volumes.find(id).ok_or("the volume's directory is missing on its node")?;
-            let path = core.volumes.files(id).map_err(|it| it.to_string())?;
+            worker.volumes.find(id).ok_or("the volume's directory is missing on its node")?;
+            let path = worker.volumes.files(id).map_err(|it| it.to_string())?;
             return Ok(Self { sources: vec![path.clone()], path, _folder: None });
         };
-        let real = resolve(core, &view, folder)?;
+        let real = resolve(worker, &view, folder)?;
         // The bare mount point of a missing disk must not become the newest backup.
         if !exact::passes(&real, is_confined(&view, &folder.namespace), marks::renew_mark) {
             return Err(format!("folder {} has vanished from its node", folder.path));

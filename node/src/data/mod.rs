@@ -7,6 +7,7 @@ pub mod folders;
 pub(crate) mod inventory;
 mod live_files;
 pub(crate) mod own_copies;
+pub(crate) mod part;
 mod positions;
 pub mod storage_quota;
 pub mod transfers;

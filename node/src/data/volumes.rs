@@ -26,29 +26,30 @@ use swarm_model::volume_data::VolumeData;
 
 use crate::core::Core;
 use crate::propose;
+use crate::worker::Worker;
 
 /// Pause between two rounds of deletions, and between retries. The pause is usually long enough for the cluster to
 /// record this node's reports. Failed steps are repeated in the next round.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Removes incomplete volumes that a crash left behind.
-pub(crate) async fn clean(core: &Core) {
-    let volumes = core.volumes.clone();
-    if let Err(error) = core.work.run(move || volumes.clean()).await {
+pub(crate) async fn clean(worker: &Worker) {
+    let volumes = worker.volumes.clone();
+    if let Err(error) = worker.work.run(move || volumes.clean()).await {
         tracing::warn!(%error, "cannot remove incomplete volumes");
     }
 }
 
 /// Runs until the daemon exits.
-pub(crate) async fn run(core: Arc<Core>) {
-    let (cancel, mut views) = (core.tasks.token(), core.consensus.task_views());
+pub(crate) async fn run(worker: Arc<Worker>) {
+    let (cancel, mut views) = (worker.tasks.token(), worker.consensus.task_views());
     let work = async {
         let mut removals = Removals::default();
         let mut objects = OrdMap::new();
         loop {
             let (mut ids, mut gone) = (Vec::new(), Vec::new());
             let has_work = |view: &Arc<View>| {
-                let is_here = |id: &ObjectId| view.volume_data[id].nodes.contains_key(&core.id);
+                let is_here = |id: &ObjectId| view.volume_data[id].nodes.contains_key(&worker.id);
                 ids = removals.follow(view).iter().copied().filter(is_here).collect();
                 gone = removed_since(&objects, view);
                 objects = view.objects.clone();
@@ -58,20 +59,24 @@ pub(crate) async fn run(core: Arc<Core>) {
                 return;
             }
             for id in &ids {
-                delete(&core, *id).await;
+                delete(&worker, *id).await;
             }
             for id in gone {
-                delete_unrecorded(&core, id).await;
+                delete_unrecorded(&worker, id).await;
             }
             if !ids.is_empty() {
                 tokio::time::sleep(PAUSE).await;
             }
         }
     };
-    let forgotten = Box::pin(announce_forgotten(&core));
-    let is_used = |view: &View, id| user(view, core.id, id).is_some();
-    let mounts =
-        Box::pin(volume_mounts::run(&core.mounts, core.work, core.consensus.task_views(), is_used));
+    let forgotten = Box::pin(announce_forgotten(&worker));
+    let is_used = |view: &View, id| user(view, worker.id, id).is_some();
+    let mounts = Box::pin(volume_mounts::run(
+        &worker.mounts,
+        worker.work,
+        worker.consensus.task_views(),
+        is_used,
+    ));
     cancel.run_until_cancelled(futures::future::join3(forgotten, work, mounts)).await;
 }
 
@@ -109,32 +114,33 @@ fn removed_since(before: &OrdMap<ObjectId, Arc<Object>>, view: &View) -> Vec<Obj
 
 /// Deletes the directory of a removed volume that was made for a task which never started. The cluster has no
 /// record of such a directory, so one with files stays.
-async fn delete_unrecorded(core: &Core, id: ObjectId) {
-    let (volumes, before) = (core.volumes.clone(), core.volumes.unused(id));
-    let Ok(verdict) = judge(&core.consensus.view(), id, core.id, Step::Delete(None)) else {
+async fn delete_unrecorded(worker: &Worker, id: ObjectId) {
+    let (volumes, before) = (worker.volumes.clone(), worker.volumes.unused(id));
+    let Ok(verdict) = judge(&worker.consensus.view(), id, worker.id, Step::Delete(None)) else {
         return;
     };
     let delete = move || match volumes.has_only_directories(id) {
         true => volumes.delete(&verdict, before, &id.to_string(), None),
         false => Ok(()),
     };
-    if let Err(error) = core.work.run(delete).await {
+    if let Err(error) = worker.work.run(delete).await {
         tracing::warn!(volume_id = %id, %error, "cannot delete the directory of a removed volume");
     }
 }
 
 /// Deletes the data of a removed volume.
-pub(crate) async fn delete(core: &Core, id: ObjectId) {
-    let Ok(verdict) = judge(&core.consensus.view(), id, core.id, Step::Remove { was_known: true })
+pub(crate) async fn delete(worker: &Worker, id: ObjectId) {
+    let Ok(verdict) =
+        judge(&worker.consensus.view(), id, worker.id, Step::Remove { was_known: true })
     else {
         return;
     };
-    let volumes = core.volumes.clone();
-    if let Err(error) = core.work.run(move || volumes.remove(&verdict, id)).await {
+    let volumes = worker.volumes.clone();
+    if let Err(error) = worker.work.run(move || volumes.remove(&verdict, id)).await {
         tracing::warn!(volume_id = %id, %error, "cannot delete the data of a removed volume yet");
         return;
     }
-    if let Err(error) = report(core, id, false, None).await {
+    if let Err(error) = report(worker, id, false, None).await {
         tracing::debug!(volume_id = %id, %error, "cannot report yet that a volume is deleted");
     }
 }
@@ -145,20 +151,20 @@ pub(crate) async fn delete(core: &Core, id: ObjectId) {
 /// # Errors
 /// The reason, for users. The call can be repeated.
 pub(crate) async fn delete_unused(
-    core: &Core,
+    worker: &Worker,
     id: ObjectId,
     name: String,
     slot: Option<u32>,
     is_kept: bool,
 ) -> Result<(), String> {
-    let before = core.volumes.unused(id);
+    let before = worker.volumes.unused(id);
     // The requesting node has checked that the volume is unused, but a task may have started since.
-    let read = propose::read_barrier(core).await;
+    let read = propose::read_barrier(worker).await;
     read.map_err(|error| format!("the data of volume {name} cannot be deleted now: {error}"))?;
-    let view = core.consensus.view();
-    let verdict = judge(&view, id, core.id, Step::Delete(slot))?;
-    let (volumes, called) = (core.volumes.clone(), name.clone());
-    let is_shared = user(&view, core.id, id).is_some();
+    let view = worker.consensus.view();
+    let verdict = judge(&view, id, worker.id, Step::Delete(slot))?;
+    let (volumes, called) = (worker.volumes.clone(), name.clone());
+    let is_shared = user(&view, worker.id, id).is_some();
     let delete = move || {
         if let Some(number) = slot {
             let entry = number.saturating_sub(1).to_string();
@@ -173,30 +179,30 @@ pub(crate) async fn delete_unused(
         }
         volumes.delete(&verdict, before, &called, None).map(|()| None)
     };
-    let slot = core.work.run(delete).await.map_err(|error| error.to_string())?;
-    let op = Op::ForgetVolumeData { node: core.id, volume: id, slot };
-    propose_own(core, op, None).await.map_err(|error| {
+    let slot = worker.work.run(delete).await.map_err(|error| error.to_string())?;
+    let op = Op::ForgetVolumeData { node: worker.id, volume: id, slot };
+    propose_own(worker, op, None).await.map_err(|error| {
         format!(
             "the data of volume {name} are deleted, but that is not recorded: {error}; try again"
         )
     })?;
     // A short-lived task may have created a new directory for the volume in the meantime.
-    let volumes = core.volumes.clone();
-    if slot.is_none() && core.work.run(move || volumes.find(id).is_some()).await {
-        note(core, id, &[]).await?;
+    let volumes = worker.volumes.clone();
+    if slot.is_none() && worker.work.run(move || volumes.find(id).is_some()).await {
+        note(worker, id, &[]).await?;
     }
     Ok(())
 }
 
 /// Waits until no task on this node uses the volumes of `hold`.
-pub(super) async fn await_unused(core: &Core, hold: &Hold) {
+pub(super) async fn await_unused(worker: &Worker, hold: &Hold) {
     // A new daemon knows a running task once the agent has posted its status.
     let is_unknown = |task: &Task| {
         task.status.runs()
             && hold.volumes.iter().any(|id| uses(task, *id))
-            && core.board.get().and_then(|board| board.status(task.id)).is_none()
+            && worker.board.get().and_then(|board| board.status(task.id)).is_none()
     };
-    while core.consensus.view().tasks_on(core.id).any(|task| is_unknown(task)) {
+    while worker.consensus.view().tasks_on(worker.id).any(|task| is_unknown(task)) {
         tokio::time::sleep(PAUSE).await;
     }
     hold.quiet().await;
@@ -244,9 +250,9 @@ async fn note(core: &Core, id: ObjectId, lost: &[Restored]) -> Result<Existence,
 }
 
 /// Tells the cluster about imported data that were not recorded because of a crash.
-pub(crate) async fn announce_forgotten(core: &Core) {
-    let volumes = core.volumes.clone();
-    let filled = match core.work.run(move || volumes.filled()).await {
+pub(crate) async fn announce_forgotten(worker: &Worker) {
+    let volumes = worker.volumes.clone();
+    let filled = match worker.work.run(move || volumes.filled()).await {
         Ok(filled) if filled.is_empty() => return,
         Ok(filled) => filled,
         Err(error) => {
@@ -254,20 +260,20 @@ pub(crate) async fn announce_forgotten(core: &Core) {
             return;
         }
     };
-    while propose::read_barrier(core).await.is_err() {
+    while propose::read_barrier(worker).await.is_err() {
         tokio::time::sleep(PAUSE).await;
     }
-    let view = core.consensus.view();
+    let view = worker.consensus.view();
     let is_forgotten = |id: &ObjectId| {
         let data = view.volume_data.get(id);
-        view.objects.contains_key(id) && data.is_none_or(|it| !it.nodes.contains_key(&core.id))
+        view.objects.contains_key(id) && data.is_none_or(|it| !it.nodes.contains_key(&worker.id))
     };
     for id in filled.into_iter().filter(is_forgotten) {
         // A transfer may have taken the directory since it was listed, or is about to.
-        let volumes = core.volumes.clone();
-        let has_left = view.transfers.values().any(|it| it.has_left(core.id, id));
-        if !has_left && core.work.run(move || volumes.find(id).is_some()).await {
-            announce(core, id, &[]).await;
+        let volumes = worker.volumes.clone();
+        let has_left = view.transfers.values().any(|it| it.has_left(worker.id, id));
+        if !has_left && worker.work.run(move || volumes.find(id).is_some()).await {
+            announce(worker, id, &[]).await;
         }
     }
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub(crate) mod cleanup;
-pub(crate) mod pressure;
 pub(crate) mod reserve;
 
 /// Below this much free space, the disk counts as full.

@@ -6,6 +6,7 @@ use swarm_model::config::Data;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::meta::Version;
 use swarm_model::object::Declaration as _;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::outcome::Kind;
 use swarm_model::secret::SecretSpec;
 use swarm_model::view::View;
@@ -35,7 +36,7 @@ fn needed(view: &View, node: NodeId) -> BTreeMap<(ObjectId, Version), &Data> {
     let of_inputs = tasks.flat_map(|task| view.input_secrets(task));
     let of_inputs = of_inputs
         .filter_map(|it| Some(((it.id, it.meta.version), &SecretSpec::of(&it.spec)?.data)));
-    secrets.chain(of_inputs).collect()
+    secrets.chain(of_inputs).into_map()
 }
 
 impl Told {

@@ -26,7 +26,7 @@ use super::rate_limit::RateLimiter;
 use super::secrets::{News, Told};
 use super::wire::{Hello, StatusBatch};
 use crate::core::Core;
-use crate::leader::leadership::Leadership;
+use crate::leadership::Leadership;
 use crate::membership::{node_key, sealing};
 use crate::propose;
 use crate::recovery::start_count;

@@ -11,7 +11,7 @@ use swarm_net::ca::Identity;
 use super::Inputs;
 use crate::config::{ConfigError, NodeConfig};
 use crate::error_text::with_sources;
-use crate::membership::keys::KeyRing;
+use crate::keys::KeyRing;
 use crate::recovery::quarantine::{self, MARKER_FILE};
 use crate::recovery::{epoch, loss, start_count};
 

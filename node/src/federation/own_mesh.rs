@@ -17,11 +17,11 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::streams;
-use crate::core::Core;
+use crate::federation::part::Streams;
 use crate::network::{addresses, takes_connections};
 
 #[derive(Debug)]
-pub(crate) struct OwnMesh(pub(crate) Arc<Core>);
+pub(crate) struct OwnMesh(pub(crate) Arc<Streams>);
 
 impl Mesh for OwnMesh {
     fn tunnels(&self) -> Option<(Arc<dyn Internet>, Arc<TcpPort>)> {
@@ -55,13 +55,13 @@ impl Mesh for OwnMesh {
     }
 
     fn takes_connections(&self, task: &Task) -> bool {
-        let core = &self.0;
-        let view = core.with_own_statuses(&core.consensus.view());
+        let streams = &self.0;
+        let view = streams.with_own_statuses(&streams.consensus.view());
         addresses(&view, task).next().is_some()
             && view
                 .tasks
                 .get(&task.id)
-                .is_some_and(|it| takes_connections(it, core.id, &core.heard()))
+                .is_some_and(|it| takes_connections(it, streams.id, &streams.heard()))
     }
 
     fn connect_to_task<'a>(
@@ -69,12 +69,12 @@ impl Mesh for OwnMesh {
         task: &'a Task,
         port: u16,
     ) -> BoxFuture<'a, io::Result<TcpStream>> {
-        let core = &self.0;
+        let streams = &self.0;
         Box::pin(async move {
             let address =
-                addresses(&core.consensus.view(), task).next().map(|(_, address)| address);
+                addresses(&streams.consensus.view(), task).next().map(|(_, address)| address);
             let address = address.ok_or(io::ErrorKind::AddrNotAvailable)?;
-            let runtime = core.runtimes.find(task.template.runtime.runtime());
+            let runtime = streams.runtimes.find(task.template.runtime.runtime());
             let runtime = runtime.ok_or(io::ErrorKind::Unsupported)?;
             let connect = match runtime.has_interfaces() {
                 true => runtime.connect_at(task.id, SocketAddrV4::new(address, port)),

@@ -13,6 +13,7 @@ use swarm_net::transport::MessageStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use crate::core::Core;
+use crate::federation::part::Streams;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The bytes of one message, and of the buffer in each direction.
@@ -23,40 +24,47 @@ fn role(view: &View, node: NodeId) -> Option<Role> {
 }
 
 /// Hands one end of a new stream to the listener of `topic`, and returns the other end.
-async fn enter(core: &Core, from: NodeId, topic: &str) -> Option<DuplexStream> {
-    let queue = core.topics.queue(topic, role(&core.consensus.view(), from)?)?;
+async fn enter(streams: &Streams, from: NodeId, topic: &str) -> Option<DuplexStream> {
+    let queue = streams.topics.queue(topic, role(&streams.consensus.view(), from)?)?;
     let (ours, theirs) = tokio::io::duplex(PART);
     queue.send((from, theirs)).await.ok().map(|()| ours)
 }
 
 pub(super) async fn connect(
-    core: &Arc<Core>,
+    streams: &Arc<Streams>,
     node: NodeId,
     topic: &'static str,
 ) -> io::Result<DuplexStream> {
-    let patience = core.stretch(PATIENCE);
+    let patience = streams.stretch(PATIENCE);
     let refused = || io::Error::other(format!("node {} does not serve {topic} now", node.short()));
     let open = async {
-        if node == core.id {
-            return enter(core, node, topic).await.ok_or_else(refused);
+        if node == streams.id {
+            return enter(streams, node, topic).await.ok_or_else(refused);
         }
-        let opened = core.transport.open(node, Method::Federation, topic.into(), patience).await;
+        let opened = streams.transport.open(node, Method::Federation, topic.into(), patience).await;
         let mut stream = opened.map_err(io::Error::other)?;
         // The first message only shows that the topic has a listener.
         stream.recv().await.map_err(io::Error::other)?.ok_or_else(refused)?;
         let (ours, theirs) = tokio::io::duplex(PART);
-        core.tasks.spawn("stream of the federation", splice(core.clone(), node, theirs, stream));
+        streams
+            .tasks
+            .spawn("stream of the federation", splice(Arc::clone(streams), node, theirs, stream));
         Ok(ours)
     };
     tokio::time::timeout(patience, open).await?
 }
 
-pub(crate) async fn serve(core: Arc<Core>, from: NodeId, topic: Bytes, mut stream: MessageStream) {
+pub(crate) async fn serve(
+    streams: Arc<Streams>,
+    from: NodeId,
+    topic: Bytes,
+    mut stream: MessageStream,
+) {
     if let Ok(topic) = str::from_utf8(&topic)
-        && let Some(local) = enter(&core, from, topic).await
+        && let Some(local) = enter(&streams, from, topic).await
         && stream.send(Bytes::from_static(&[0])).await.is_ok()
     {
-        splice(core, from, local, stream).await;
+        splice(Arc::clone(&streams), from, local, stream).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod entrances;
 mod files;
+pub(crate) mod part;
 mod presence;
 pub(crate) mod signing;
 pub(crate) mod tunnel;

@@ -26,6 +26,7 @@ use tokio::time::{sleep, timeout};
 use super::files::{self, Files};
 use super::{signing, tunnel};
 use crate::core::Core;
+use crate::identity::part::TaskAccess;
 
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(2);
@@ -33,10 +34,10 @@ const RETRY: Duration = Duration::from_secs(2);
 const REPLICATION: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-struct OfNode(Arc<Core>);
+struct OfNode(Arc<TaskAccess>);
 
 struct Keeper {
-    core: Arc<Core>,
+    access: Arc<TaskAccess>,
     task: TaskId,
     spec: IdentitySpec,
     files: Files,
@@ -47,22 +48,22 @@ struct Keeper {
 type Listeners = (Option<Arc<TcpListener>>, Option<UnixListener>);
 
 /// The source of identities for the agent.
-pub(crate) fn identities(core: &Arc<Core>) -> Arc<dyn Identities> {
-    match core.work {
-        Blocking::Threads => Arc::new(OfNode(core.clone())),
+pub(crate) fn identities(access: &Arc<TaskAccess>) -> Arc<dyn Identities> {
+    match access.work {
+        Blocking::Threads => Arc::new(OfNode(access.clone())),
         Blocking::Inline => Arc::new(NoIdentities),
     }
 }
 
 impl OfNode {
     fn keeper(&self, task: TaskId, container: &ContainerSpec) -> Option<Keeper> {
-        let (spec, core) = (container.identity.clone()?, self.0.clone());
+        let (spec, access) = (container.identity.clone()?, self.0.clone());
         let address = match container.network {
             _ if !container.program.networks.is_empty() => Some(INSIDE),
-            Some(Network::Host) | None => Some(on_host(core.id)),
+            Some(Network::Host) | None => Some(on_host(access.id)),
             Some(Network::None) => None,
         };
-        Some(Keeper { files: Files::of(&core.data_dir, task), core, task, spec, address })
+        Some(Keeper { files: Files::of(&access.data_dir, task), access, task, spec, address })
     }
 
     async fn add_to(
@@ -71,7 +72,7 @@ impl OfNode {
         launch: &mut Launch,
     ) -> Result<Option<Presence>, String> {
         let Some(keeper) = self.keeper(launch.task, container) else { return Ok(None) };
-        let Keeper { core, task, spec, files, address } = &keeper;
+        let Keeper { access, task, spec, files, address } = &keeper;
         let find = |view: &View| token::account(view, Signed::Task(*task));
         let view = keeper.view_with(|view| find(view).is_some()).await;
         let account = find(&view);
@@ -105,7 +106,9 @@ impl OfNode {
             Err(_) if is_optional => None,
             // A node that is cut off still starts its tasks. They get their tokens when a manager is back.
             Err(_)
-                if core.leader().is_none_or(|it| it != core.id && !core.heard().contains(&it)) =>
+                if access
+                    .leader()
+                    .is_none_or(|it| it != access.id && !access.heard().contains(&it)) =>
             {
                 None
             }
@@ -137,7 +140,7 @@ impl Identities for OfNode {
 
 impl Keeper {
     fn spawn(self, listeners: Option<Listeners>, number: Option<u64>) -> Presence {
-        let tasks = self.core.tasks.clone();
+        let tasks = self.access.tasks.clone();
         let stop = tasks.token().child_token();
         let work = async move { tokio::join!(self.serve(listeners), self.keep_fresh(number)) };
         tasks.spawn(
@@ -149,18 +152,18 @@ impl Keeper {
 
     /// The newest view, after a short wait for `is_wanted`.
     async fn view_with(&self, is_wanted: impl Fn(&View) -> bool) -> Arc<View> {
-        let mut views = self.core.consensus.views();
-        timeout(self.core.stretch(REPLICATION), views.wait_for(|it| is_wanted(it)).map(drop))
+        let mut views = self.access.consensus.views();
+        timeout(self.access.stretch(REPLICATION), views.wait_for(|it| is_wanted(it)).map(drop))
             .await
             .ok();
-        self.core.consensus.view()
+        self.access.consensus.view()
     }
 
     fn listen(&self) -> Result<Listeners, String> {
         let port = self.address.map(|at| {
-            self.core
+            self.access
                 .entrances
-                .listener(self.core.id, at)
+                .listener(self.access.id, at)
                 .map_err(|error| format!("cannot serve the API at {at}: {error}"))
         });
         let (port, socket) = (port.transpose()?, self.spec.api_socket.then(|| self.files.listen()));
@@ -184,7 +187,7 @@ impl Keeper {
         let of_port = async {
             while let Some(port) = &port {
                 match port.accept().await {
-                    Ok((client, from)) => tunnel::accept(&self.core, client, from.ip()),
+                    Ok((client, from)) => tunnel::accept(&self.access, client, from.ip()),
                     Err(_no_descriptors) => sleep(RETRY).await,
                 }
             }
@@ -199,7 +202,7 @@ impl Keeper {
         let remount = async {
             if is_adopted && socket.is_some() {
                 swarm_runtime::sockets::remount(
-                    self.core.runtimes.clone(),
+                    self.access.runtimes.clone(),
                     vec![self.files.socket()],
                 )
                 .await;
@@ -210,9 +213,9 @@ impl Keeper {
 
     async fn accept(&self, socket: &UnixListener) -> Option<()> {
         let ((client, _unnamed), signed) = (socket.accept().await.ok()?, Signed::Task(self.task));
-        let account = token::account(&self.core.consensus.view(), signed)?;
-        let share = self.core.entrances.share(account.namespace.clone())?;
-        self.core
+        let account = token::account(&self.access.consensus.view(), signed)?;
+        let share = self.access.entrances.share(account.namespace.clone())?;
+        self.access
             .entrances
             .announce(Arrival::Socket(client, Caller::signed(&account, signed), share))
             .await
@@ -224,7 +227,7 @@ impl Keeper {
         let expires =
             self.spec.projections.iter().any(|it| matches!(it.content, Projected::TokenFor(_)));
         let mut numbers =
-            self.core.entrances.authority.get_or_init(|| follow_authority(&self.core)).clone();
+            self.access.entrances.authority.get_or_init(|| follow_authority(&self.access)).clone();
         loop {
             if number.is_some() {
                 let newer = numbers.wait_for(|it| *it > number).map(|it| it.is_ok());
@@ -241,7 +244,7 @@ impl Keeper {
     /// Writes the tokens and the CA, and returns the number of the oldest CA that has signed one.
     async fn renew(&self) -> Result<u64, String> {
         let order = |audiences| TokenOrder { signed: Signed::Task(self.task), audiences };
-        let (own, mut oldest) = signing::order(&self.core, &order(Vec::new())).await?;
+        let (own, mut oldest) = signing::order(&self.access, &order(Vec::new())).await?;
         let view = self
             .view_with(|view| token::authority(view).is_some_and(|it| it.number >= oldest))
             .await;
@@ -250,7 +253,7 @@ impl Keeper {
             let (text, number) = match content {
                 Projected::Token => (own.clone(), oldest),
                 Projected::TokenFor(audience) => {
-                    signing::order(&self.core, &order(vec![audience])).await?
+                    signing::order(&self.access, &order(vec![audience])).await?
                 }
                 Projected::Authority => (certificate_pem(&authority.certificate), authority.number),
             };

@@ -8,17 +8,21 @@ use swarm_gate::identity::token::{TokenOrder, authority};
 use swarm_model::access::identity::Projected;
 use swarm_model::actor::Signed;
 use swarm_model::authority::PortAuthority;
-use swarm_model::fuzz::Target;
-use swarm_model::id::{NodeId, TaskId};
+use swarm_model::id::NodeId;
 use swarm_model::node::Role;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
-use swarm_net::fuzz::message;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
 use swarm_net::{frame, jwt};
 
 use crate::core::Core;
 use crate::membership::{port_authority, sealing};
+
+#[cfg(any(test, feature = "testing"))]
+use swarm_model::fuzz::Target;
+#[cfg(any(test, feature = "testing"))]
+use swarm_net::fuzz::message;
 
 /// Time limit for one manager.
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -32,7 +36,7 @@ pub(super) fn managers(core: &Core) -> Vec<NodeId> {
     let managers = view.nodes.values().filter(|it| it.spec.role == Role::Manager).map(|it| it.id);
     let mut all: Vec<_> =
         managers.filter(|id| *id == core.id || Some(*id) == leader || heard.contains(id)).collect();
-    all.sort_by_key(|id| (*id != core.id, !heard.contains(id), Some(*id) != leader));
+    all.order_by_key(|id| (*id != core.id, !heard.contains(id), Some(*id) != leader));
     all
 }
 
@@ -96,9 +100,10 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     Ok(frame::encode(&signed))
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const ORDER: Target = Target::new("node.token-order", message::<TokenOrder>, || {
     let order = TokenOrder {
-        signed: Signed::Task(TaskId::from_raw(3)),
+        signed: Signed::Task(swarm_model::id::TaskId::from_raw(3)),
         audiences: vec!["vault".to_owned()],
     };
     vec![frame::encode(&order).to_vec()]

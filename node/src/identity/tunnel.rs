@@ -23,6 +23,7 @@ use tokio::time::timeout;
 
 use super::signing::managers;
 use crate::core::Core;
+use crate::identity::part::TaskAccess;
 
 /// Time limit for a manager to accept a connection, and for one direction after the other has ended.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -30,11 +31,11 @@ const PART: usize = 16 << 10;
 const LOCAL_MESSAGES: usize = 4;
 
 /// Passes a connection of a task on, unless its namespace has too many.
-pub(super) fn accept(core: &Arc<Core>, client: TcpStream, from: IpAddr) {
+pub(super) fn accept(access: &Arc<TaskAccess>, client: TcpStream, from: IpAddr) {
     let IpAddr::V4(from) = from else { return };
-    let Some(share) = core.entrances.share(namespace_at(core, from)) else { return };
-    let own = core.clone();
-    core.tasks.spawn("connection of a task", async move {
+    let Some(share) = access.entrances.share(namespace_at(access, from)) else { return };
+    let own = access.clone();
+    access.tasks.spawn("connection of a task", async move {
         own.tasks.token().run_until_cancelled(Box::pin(forward(&own, client, from))).await;
         drop(share);
     });
@@ -51,41 +52,52 @@ fn namespace_at(core: &Core, address: Ipv4Addr) -> Option<Namespace> {
     Some(view.services.get(&task.service)?.spec.namespace.clone())
 }
 
-async fn forward(core: &Arc<Core>, client: TcpStream, from: Ipv4Addr) {
+async fn forward(access: &Arc<TaskAccess>, client: TcpStream, from: Ipv4Addr) {
     tune(&client);
-    for manager in managers(core) {
-        if let Ok(Some(stream)) = timeout(core.stretch(PATIENCE), open(core, manager, from)).await {
+    for manager in managers(access) {
+        if let Ok(Some(stream)) =
+            timeout(access.stretch(PATIENCE), open(access, manager, from)).await
+        {
             return splice(Box::new(client), stream).await;
         }
     }
 }
 
-async fn open(core: &Arc<Core>, manager: NodeId, from: Ipv4Addr) -> Option<MessageStream> {
+async fn open(access: &Arc<TaskAccess>, manager: NodeId, from: Ipv4Addr) -> Option<MessageStream> {
     let hello = Bytes::copy_from_slice(&from.octets());
-    let mut stream = if manager == core.id {
+    let mut stream = if manager == access.id {
         let (ours, theirs) = MessageStream::pair(LOCAL_MESSAGES);
-        core.tasks.spawn("connection of a task", serve(core.clone(), core.id, hello, theirs));
+        access.tasks.spawn("connection of a task", serve(access.clone(), access.id, hello, theirs));
         ours
     } else {
-        core.transport.open(manager, Method::TaskApi, hello, core.stretch(PATIENCE)).await.ok()?
+        access
+            .transport
+            .open(manager, Method::TaskApi, hello, access.stretch(PATIENCE))
+            .await
+            .ok()?
     };
     // The first message only shows that the manager is alive.
     stream.recv().await.ok()??;
     Some(stream)
 }
 
-pub(crate) async fn serve(core: Arc<Core>, node: NodeId, hello: Bytes, mut stream: MessageStream) {
+pub(crate) async fn serve(
+    access: Arc<TaskAccess>,
+    node: NodeId,
+    hello: Bytes,
+    mut stream: MessageStream,
+) {
     let Ok(from) = <[u8; 4]>::try_from(&*hello) else { return };
     let (ours, theirs) = tokio::io::duplex(PART);
     let work = async {
-        if core.keys.keys().is_some()
-            && core.entrances.announce(Arrival::Tunnel(theirs, node, from.into())).await
+        if access.keys.keys().is_some()
+            && access.entrances.announce(Arrival::Tunnel(theirs, node, from.into())).await
             && stream.send(Bytes::from_static(&[0])).await.is_ok()
         {
             splice(Box::new(ours), stream).await;
         }
     };
-    core.tasks.token().run_until_cancelled(Box::pin(work)).await;
+    access.tasks.token().run_until_cancelled(Box::pin(work)).await;
 }
 
 async fn splice(socket: Box<dyn Duplex>, stream: MessageStream) {

@@ -19,22 +19,23 @@ use swarm_runtime::Interface;
 use super::{copies, garbage_collection, login, scrub, trust};
 use crate::core::Core;
 use crate::network::guests::Guest;
+use crate::network::part::Overlay;
 
 /// Connects this node's images with the images of the other nodes. Also starts the background work that removes
 /// unneeded images, verifies the remaining images, and copies those that too few nodes have.
 /// Only the first call has an effect.
-pub(crate) fn join(core: &Arc<Core>) {
-    let Some(images) = &core.images else { return };
-    let cluster: Weak<Core> = Arc::downgrade(core);
+pub(crate) fn join(overlay: &Arc<Overlay>) {
+    let Some(images) = &overlay.images else { return };
+    let cluster: Weak<Overlay> = Arc::downgrade(overlay);
     if images.connect(cluster) && !images.here().is_read_only() {
-        core.tasks.spawn("images", garbage_collection::run(core.clone(), images.clone()));
-        core.tasks.spawn("image copies", copies::run(core.clone(), images.clone()));
-        core.tasks.spawn("image signatures", trust::run(core.clone(), images.clone()));
-        core.tasks.spawn("image scrub", scrub::run(core.clone(), images.clone()));
+        overlay.tasks.spawn("images", garbage_collection::run(Arc::clone(overlay), images.clone()));
+        overlay.tasks.spawn("image copies", copies::run(Arc::clone(overlay), images.clone()));
+        overlay.tasks.spawn("image signatures", trust::run(Arc::clone(overlay), images.clone()));
+        overlay.tasks.spawn("image scrub", scrub::run(Arc::clone(overlay), images.clone()));
     }
 }
 
-impl Cluster for Core {
+impl Cluster for Overlay {
     fn id(&self) -> NodeId {
         self.id
     }
@@ -44,7 +45,7 @@ impl Cluster for Core {
     }
 
     fn heard(&self) -> BTreeSet<NodeId> {
-        let (view, mut heard) = (self.consensus.view(), self.heard());
+        let (view, mut heard) = (self.consensus.view(), Core::heard(self));
         heard.retain(|id| !view.nodes.is_metered(*id) && !view.nodes.is_witness(*id));
         heard
     }
@@ -63,7 +64,7 @@ impl Cluster for Core {
     }
 
     fn admit_guest(&self, task: TaskId) -> Result<(Interface, Box<dyn Any + Send>), String> {
-        let guest = Guest::admit(self, task)?;
+        let guest = Guest::admit(&self.sandbox, task)?;
         Ok((guest.interface(), Box::new(guest)))
     }
 

@@ -11,10 +11,10 @@ use swarm_net::frame;
 use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::transport::MessageStream;
 
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Answers whether this node has an image or a blob.
-pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
+pub(crate) async fn find(worker: Arc<Worker>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |error| Refusal::new(RefusalCode::Malformed, format!("{error}"));
     let ask: Ask = frame::decode(&body).map_err(malformed)?;
     let none = || Refusal::new(RefusalCode::Unavailable, "this node has no disk for images");
@@ -23,7 +23,7 @@ pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal>
         Ask::TenantName(tenant, _) | Ask::TenantBlob(tenant, _) => Some(tenant),
         Ask::Signatures(tenant, _) => tenant,
     };
-    let Some(images) = core.images.as_ref().ok_or_else(none)?.existing(tenant) else {
+    let Some(images) = worker.images.as_ref().ok_or_else(none)?.existing(tenant) else {
         return Ok(frame::encode(&Has::Nothing));
     };
     let images = images.here().clone();
@@ -40,16 +40,16 @@ pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal>
             Held::Whole => Has::Whole,
         },
     };
-    Ok(frame::encode(&core.work.run(find).await))
+    Ok(frame::encode(&worker.work.run(find).await))
 }
 
 /// Sends a blob, even while this node is still receiving the blob.
-pub(crate) async fn blob(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
+pub(crate) async fn blob(worker: Arc<Worker>, hello: Bytes, stream: MessageStream) {
     let of_tenant =
         |_longer| frame::decode::<(Digest, u64, Tenant)>(&hello).map(|it| (it.0, it.1, Some(it.2)));
     let asked = frame::decode::<(Digest, u64)>(&hello).map(|it| (it.0, it.1, None));
     let Ok((digest, offset, tenant)) = asked.or_else(of_tenant) else { return };
-    let Some(images) = core.images.as_ref().and_then(|it| it.existing(tenant)) else { return };
+    let Some(images) = worker.images.as_ref().and_then(|it| it.existing(tenant)) else { return };
     let (mut sender, receiver) = stream.split();
     let mut parts = images.here().serve(digest, offset);
     let send = async move {
@@ -62,5 +62,5 @@ pub(crate) async fn blob(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
         }
         sender.finish();
     };
-    core.answer(receiver, send).await;
+    worker.answer(receiver, send).await;
 }

@@ -16,6 +16,7 @@ use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::meta::Term;
 use swarm_model::node::Reachability;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::plan::Change;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -25,9 +26,10 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep_until};
 
-use crate::core::Core;
 use crate::metrics::meter::{Meter, Times};
+use crate::metrics::part::Metrics;
 use crate::metrics::{load, remote};
+use crate::worker::Worker;
 
 /// Maximum number of nodes that are asked at the same time.
 const NODES_AT_ONCE: usize = 16;
@@ -45,11 +47,11 @@ struct Watched {
 }
 
 /// Scales services until this leader's term ends.
-pub(super) async fn run(core: &Arc<Core>, term: Term) {
-    let mut news = core.consensus.news();
+pub(super) async fn run(metrics: &Arc<Metrics>, term: Term) {
+    let mut news = metrics.consensus.news();
     let mut meters = Meters::new();
     loop {
-        let view = core.consensus.view();
+        let view = metrics.consensus.view();
         let scaled = |id: &ServiceId| view.services.get(id).and_then(|it| bounds(it)).is_some();
         meters.retain(|id, _| scaled(id));
         for id in view.services_with(Feature::Autoscaled).map(|it| &it.id).filter(|id| scaled(id)) {
@@ -66,7 +68,7 @@ pub(super) async fn run(core: &Arc<Core>, term: Term) {
             return;
         };
         sleep_until(next).await;
-        match look(core, term, &mut meters).await {
+        match look(metrics, term, &mut meters).await {
             Ok(()) => {}
             Err(Error::NotLeader { .. } | Error::Stopped { .. }) => return,
             Err(error) => {
@@ -100,21 +102,21 @@ async fn until_a_service_changes(news: &mut Receiver<Arc<News>>) -> bool {
 }
 
 /// Measures the services that are due, and proposes their next step.
-async fn look(core: &Arc<Core>, term: Term, meters: &mut Meters) -> Result<(), Error> {
+async fn look(metrics: &Arc<Metrics>, term: Term, meters: &mut Meters) -> Result<(), Error> {
     let now = Instant::now();
     let mut due: Vec<_> = meters.iter_mut().filter(|(_, meter)| meter.due <= now).collect();
-    let view = core.consensus.view();
-    let asked: BTreeMap<_, _> = due.iter().map(|(id, _)| (**id, working(&view, **id))).collect();
-    let seen = ask(core, asked.values().flatten().copied()).await;
+    let view = metrics.consensus.view();
+    let asked = due.iter().map(|(id, _)| (**id, working(&view, **id))).into_map();
+    let seen = ask(metrics, asked.values().flatten().copied()).await;
     let watches = |id: &ServiceId| Some(bounds(view.services.get(id)?)?.rules?.watches_memory());
     let watched = asked.iter().filter(|it| watches(it.0) == Some(true)).flat_map(|it| it.1);
     let nodes: BTreeSet<NodeId> = watched.map(|it| it.0).collect();
     let mut used =
-        autoscale::Usage { memory: Box::pin(memory(core, nodes)).await, ..Default::default() };
+        autoscale::Usage { memory: Box::pin(memory(metrics, nodes)).await, ..Default::default() };
     let ready: BTreeSet<TaskId> = asked.values().flatten().map(|it| it.1).collect();
     used.memory.retain(|task, _| ready.contains(task));
     // Use the newest view, because the state may have changed while the nodes were being asked.
-    let view = core.consensus.view();
+    let view = metrics.consensus.view();
     let mut changes = Vec::new();
     for (id, meter) in &mut due {
         let tasks: Vec<TaskId> = asked[*id].iter().map(|(_, task)| *task).collect();
@@ -123,7 +125,7 @@ async fn look(core: &Arc<Core>, term: Term, meters: &mut Meters) -> Result<(), E
         let Some(scale) = bounds(service) else { continue };
         let is_metered = asked[*id].iter().any(|(node, _)| view.nodes.is_metered(*node));
         meter.due = now + if is_metered { METERED_PAUSE } else { autoscale::pause(scale) };
-        let at = core.clock.now();
+        let at = metrics.clock.now();
         let Some(step) = autoscale::step(&view, service, &used, &mut meter.trend, at) else {
             continue;
         };
@@ -135,7 +137,7 @@ async fn look(core: &Arc<Core>, term: Term, meters: &mut Meters) -> Result<(), E
     for changes in changes.chunks(CHANGES_MAX) {
         let op = Op::ApplyPlan { term, base: view.revision, changes: changes.to_vec() };
         // A refused step is not retried, because the next measurement produces a new step.
-        core.consensus.propose(&core.own_command(op)).await?;
+        metrics.consensus.propose(&metrics.own_command(op)).await?;
     }
     Ok(())
 }
@@ -153,8 +155,8 @@ fn working(view: &View, service: ServiceId) -> Vec<(NodeId, TaskId)> {
 }
 
 /// The working sets of the tasks of `nodes`, from their newest samples.
-async fn memory(core: &Arc<Core>, nodes: BTreeSet<NodeId>) -> BTreeMap<TaskId, u64> {
-    let questions = nodes.into_iter().map(|node| remote::ask(core, node, Question::Sample));
+async fn memory(metrics: &Arc<Metrics>, nodes: BTreeSet<NodeId>) -> BTreeMap<TaskId, u64> {
+    let questions = nodes.into_iter().map(|node| remote::ask(metrics, node, Question::Sample));
     let (mut answers, mut all) =
         (stream::iter(questions).buffer_unordered(NODES_AT_ONCE), BTreeMap::new());
     while let Some(answer) = answers.next().await {
@@ -166,13 +168,13 @@ async fn memory(core: &Arc<Core>, nodes: BTreeSet<NodeId>) -> BTreeMap<TaskId, u
 }
 
 /// Asks the nodes of `tasks` for the tasks' CPU times, a limited number of nodes at a time.
-async fn ask(core: &Core, tasks: impl Iterator<Item = (NodeId, TaskId)>) -> Times {
+async fn ask(worker: &Worker, tasks: impl Iterator<Item = (NodeId, TaskId)>) -> Times {
     let mut by_node: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
     for (node, task) in tasks {
         by_node.entry(node).or_default().push(task);
     }
     let answers = by_node.into_iter().map(async |(node, tasks)| {
-        let times = load::ask(core, node, tasks).await;
+        let times = load::ask(worker, node, tasks).await;
         let at = Instant::now();
         times.into_iter().map(move |(task, used)| (task, (used, at)))
     });

@@ -14,7 +14,7 @@ use swarm_model::view::View;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Maximum number of images whose platforms are requested at the same time. Tasks that use any further image are
 /// placed without waiting for its platforms.
@@ -52,14 +52,14 @@ impl ImagePlatforms {
     /// Finds the services in `scope` whose images have unknown platforms, removes those services from `scope`, and
     /// requests the platforms. [`Self::answered`] returns the removed services once the answer arrives, which
     /// takes at most a second for an image that tasks already use.
-    pub(super) fn hold_back(&mut self, core: &Core, view: &View, scope: &mut Scope) {
-        let Some(images) = &core.images else { return };
+    pub(super) fn hold_back(&mut self, worker: &Worker, view: &View, scope: &mut Scope) {
+        let Some(images) = &worker.images else { return };
         let asks = self.questions(view, scope);
         for image in asks {
             let service = self.asked.get(&image).and_then(|all| view.services.get(all.first()?));
             let tenant = service.and_then(|it| view.namespaces.tenant(&it.spec.namespace));
             let (images, answer) = (images.clone(), self.answers.0.clone());
-            core.tasks.spawn("image platforms", async move {
+            worker.tasks.spawn("image platforms", async move {
                 let lacks = match images.of_tenant(tenant) {
                     Ok(images) => images.lacks(&image).await,
                     Err(_no_store) => None,

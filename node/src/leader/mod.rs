@@ -6,7 +6,6 @@
 mod autoscaler;
 mod debounce;
 mod image_platforms;
-pub mod leadership;
 pub(crate) mod lineage;
 mod liveness;
 mod mistakes;
@@ -23,10 +22,10 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 
-use crate::core::Core;
-use crate::leader::leadership::Leadership;
-use crate::membership::departure_tracker::DepartureTracker;
+use crate::departure_tracker::DepartureTracker;
+use crate::leadership::Leadership;
 use crate::membership::{authority, port_authority, sealing};
+use crate::metrics::part::Metrics;
 
 pub(crate) use voters::hand_over;
 
@@ -38,11 +37,11 @@ const READMISSIONS_WAITING: usize = 16;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Does the leader's work whenever this node leads, until cancelled.
-pub async fn run(core: Arc<Core>) {
-    let mut status = core.consensus.status();
-    let cancel = core.tasks.token();
-    if core.is_witness() {
-        cancel.run_until_cancelled(core.consensus.keep_handing_over()).await;
+pub(crate) async fn run(metrics: Arc<Metrics>) {
+    let mut status = metrics.consensus.status();
+    let cancel = metrics.tasks.token();
+    if metrics.is_witness() {
+        cancel.run_until_cancelled(metrics.consensus.keep_handing_over()).await;
         return;
     }
     loop {
@@ -66,23 +65,23 @@ pub async fn run(core: Arc<Core>) {
             departures: DepartureTracker::default(),
             pulses: Default::default(),
         });
-        core.leadership.send_replace(Some(leadership.clone()));
+        metrics.leadership.send_replace(Some(leadership.clone()));
         let work = async {
             // All of these loops are needed, so all of them end as soon as one exits.
             // Unlike `select!`, the set polls only the loop that was woken.
             let loops = [
-                reconciler::run(&core, term).boxed(),
-                recorder::run(&core, waiting).boxed(),
-                liveness::run(&core, &leadership).boxed(),
-                voters::run(&core, asked).boxed(),
-                autoscaler::run(&core, term).boxed(),
-                sealing::run(&core).boxed(),
-                authority::run(&core).boxed(),
-                port_authority::run(&core).boxed(),
-                lineage::run(&core).boxed(),
-                released_volumes::run(&core).boxed(),
-                transfers::run(&core, term).boxed(),
-                crate::data::volume_backup::inheritance::run(&core).boxed(),
+                reconciler::run(&metrics, term).boxed(),
+                recorder::run(&metrics, waiting).boxed(),
+                liveness::run(&metrics, &leadership).boxed(),
+                voters::run(&metrics, asked).boxed(),
+                autoscaler::run(&metrics, term).boxed(),
+                sealing::run(&metrics).boxed(),
+                authority::run(&metrics).boxed(),
+                port_authority::run(&metrics).boxed(),
+                lineage::run(&metrics).boxed(),
+                released_volumes::run(&metrics).boxed(),
+                transfers::run(&metrics, term).boxed(),
+                crate::data::volume_backup::inheritance::run(&metrics).boxed(),
             ];
             FuturesUnordered::from_iter(loops).next().await;
         };
@@ -92,7 +91,7 @@ pub async fn run(core: Arc<Core>) {
             () = ended.cancelled() => {}
         }
         ended.cancel();
-        core.leadership.send_replace(None);
+        metrics.leadership.send_replace(None);
         tracing::info!(term = term.0, "no longer leading the cluster");
         // After a failed hand-over, this node is still the leader. Resume the leader's work, but pause first to
         // avoid a tight loop.

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::image_platforms::ImagePlatforms;
 use crate::core::Core;
+use crate::worker::Worker;
 
 /// Pause after a plan that could not be committed.
 const RETRY: Duration = Duration::from_millis(100);
@@ -112,14 +113,14 @@ enum Round {
 }
 
 /// Reconciles until the term ends.
-pub(super) async fn run(core: &Core, term: Term) {
-    let mut news = core.consensus.news();
+pub(super) async fn run(worker: &Worker, term: Term) {
+    let mut news = worker.consensus.news();
     let mut agenda = Agenda::default();
-    let led_since = core.clock.now();
+    let led_since = worker.clock.now();
     let mut swept = Instant::now();
     let mut platforms = ImagePlatforms::default();
     // Plans of previous leaders must be applied first.
-    if core.consensus.settled().await.is_err() {
+    if worker.consensus.settled().await.is_err() {
         return;
     }
     loop {
@@ -130,8 +131,8 @@ pub(super) async fn run(core: &Core, term: Term) {
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
-        agenda.take_due(core.clock.now());
-        agenda.now.services.extend(platforms.arrived(&core.consensus.view()));
+        agenda.take_due(worker.clock.now());
+        agenda.now.services.extend(platforms.arrived(&worker.consensus.view()));
         if swept.elapsed() >= SWEEP {
             agenda.now = Scope::everything();
             swept = Instant::now();
@@ -139,9 +140,9 @@ pub(super) async fn run(core: &Core, term: Term) {
         if !agenda.now.is_empty() {
             let mut scope = std::mem::take(&mut agenda.now);
             scope.led_since = led_since;
-            platforms.hold_back(core, &core.consensus.view(), &mut scope);
+            platforms.hold_back(worker, &worker.consensus.view(), &mut scope);
             scope.platforms = platforms.known();
-            match round(core, term, &scope, &mut agenda).await {
+            match round(worker, term, &scope, &mut agenda).await {
                 Ok(result) => {
                     agenda.follow_up(&result, scope);
                     if result == Round::Stuck {
@@ -155,17 +156,17 @@ pub(super) async fn run(core: &Core, term: Term) {
                     tokio::time::sleep(RETRY).await;
                     // The plan may be committed despite the error, so wait until the whole log is applied before
                     // planning again.
-                    if core.consensus.settled().await.is_err() {
+                    if worker.consensus.settled().await.is_err() {
                         return;
                     }
                 }
             }
             continue;
         }
-        let wake = agenda.next_wake(core.clock.now()).min(SWEEP.saturating_sub(swept.elapsed()));
+        let wake = agenda.next_wake(worker.clock.now()).min(SWEEP.saturating_sub(swept.elapsed()));
         let heard = tokio::select! {
             heard = tokio::time::timeout(wake, news.recv()) => heard,
-            services = platforms.answered(|| core.consensus.view()) => {
+            services = platforms.answered(|| worker.consensus.view()) => {
                 agenda.now.services.extend(services);
                 continue;
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use swarm_model::command::{Op, StatusReport};
 use swarm_model::id::{NodeId, TaskId};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::task::TaskStatus;
 use swarm_model::view::View;
 use swarm_net::task;
@@ -76,7 +77,7 @@ fn newest(batches: Vec<(NodeId, Vec<StatusReport>)>) -> BTreeMap<NodeId, Vec<Sta
     newest
         .into_iter()
         .map(|(node, tasks)| (node, tasks.into_iter().map(report).collect()))
-        .collect()
+        .into_map()
 }
 
 async fn record(core: &Core, node: NodeId, reports: Vec<StatusReport>) -> bool {

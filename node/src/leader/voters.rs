@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::core::Core;
-use crate::leader::leadership::ReadmissionRequest;
+use crate::leadership::ReadmissionRequest;
 
 /// Pause after a failed change.
 const RETRY: Duration = Duration::from_millis(500);

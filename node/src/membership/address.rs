@@ -179,7 +179,7 @@ fn segments(own: SocketAddr, peers: &Peers) -> Vec<SocketAddr> {
 /// cannot reach a majority.
 fn is_lost(core: &Core, peers: &Peers) -> bool {
     let alone = peers.is_empty() && core.gossip.members().borrow().is_empty();
-    !alone && core.fence.is_none() && core.silence().is_none_or(|silent| silent >= LOOK)
+    !alone && core.standing.fence.is_none() && core.silence().is_none_or(|silent| silent >= LOOK)
 }
 
 /// Announces another address when the node's DNS name no longer has the current one.
@@ -233,7 +233,7 @@ pub(crate) async fn follow(core: Arc<Core>, mut addresses: Addresses) {
         }
         if place.listen != old.listen {
             // The socket is bound to an address that is gone. A restart opens a new socket.
-            core.restart.cancel();
+            core.standing.restart.cancel();
         }
     }
 }

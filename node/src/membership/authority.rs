@@ -23,8 +23,8 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_state::readers::unreadable;
 
 use crate::core::Core;
+use crate::keys::{ManagerKeys, NO_KEY};
 use crate::membership::key_distribution::{hand_out, other_managers};
-use crate::membership::keys::{ManagerKeys, NO_KEY};
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::propose;
 

@@ -21,11 +21,10 @@ use swarm_net::transport::{Members as _, Membership, Peer};
 use tokio::sync::watch;
 
 use crate::core::Core;
-use crate::membership::authority;
+use crate::keys::{KeyRing, ManagerKeys};
 use crate::membership::ca_adoption::{Accepted, CaOffers};
 use crate::membership::join::CLOCK_TOLERANCE;
-use crate::membership::keys::{KeyRing, ManagerKeys};
-use crate::membership::removal_notice;
+use crate::membership::{authority, removal_notice};
 
 /// A certificate is renewed after this percentage of its lifetime.
 const RENEW_AT: u64 = 60;
@@ -424,6 +423,7 @@ pub(crate) fn serve_expired(core: &Core, body: &[u8]) -> Result<Bytes, Refusal> 
     Ok(Bytes::from(certificate))
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;
@@ -441,7 +441,7 @@ pub(crate) mod fuzz {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::keys::{self, ManagerKeys};
+    use crate::keys::{self, ManagerKeys};
     use swarm_model::id::ClusterId;
     use swarm_net::ca::{ClusterSecret, NodeKey, Root};
 

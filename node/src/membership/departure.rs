@@ -20,8 +20,8 @@ use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::transport::Peer;
 
 use crate::core::Core;
-use crate::leader::leadership::Leadership;
-use crate::membership::departure_tracker::Ended;
+use crate::departure_tracker::Ended;
+use crate::leadership::Leadership;
 
 /// Time limit for moving the node's tasks. When the limit has passed, the node leaves anyway.
 const MOVE_TASKS: Duration = Duration::from_secs(30);

@@ -28,9 +28,9 @@ use swarm_raft::Error;
 
 use crate::config::Peers;
 use crate::core::Core;
-use crate::membership::keys::ManagerKeys;
-use crate::membership::tokens::TokenSecrets;
-use crate::membership::{node_key, tokens};
+use crate::keys::ManagerKeys;
+use crate::membership::node_key;
+use crate::membership::tokens::{self, TokenSecrets};
 
 /// The advice for an invalid token.
 const GET_NEW: &str = "get one with `swarm join-token` on a manager";

@@ -9,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use swarm_gate::backend::ProposeError;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
+use swarm_model::ordering::OrderBy as _;
 use swarm_net::rpc::Method;
 
 use crate::core::Core;
@@ -23,7 +24,7 @@ pub(crate) fn other_managers(core: &Core) -> Vec<NodeId> {
     let (view, leader) = (core.consensus.view(), core.leader());
     let nodes = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     let mut others: Vec<_> = nodes.map(|node| node.id).filter(|id| *id != core.id).collect();
-    others.sort_by_key(|id| Some(*id) != leader);
+    others.order_by_key(|id| Some(*id) != leader);
     others
 }
 

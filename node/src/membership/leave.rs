@@ -43,7 +43,7 @@ const LOOK: Duration = Duration::from_millis(50);
 pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result<(), ProposeError> {
     // Only a caller on the node's own socket has a uid.
     if force && actor.uid.is_some() && actor.node == core.id {
-        core.discards_data.cancel();
+        core.standing.discards_data.cancel();
     }
     let (told, answer) = oneshot::channel();
     let leaving = core.clone();
@@ -54,7 +54,7 @@ pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result
             // This node may learn of its removal from its replica or from a refusal, before the leader's response
             // arrives. The daemon then shuts down and would never receive the response, so learning of the removal
             // counts as success.
-            () = leaving.dismissed.cancelled() => Ok(()),
+            () = leaving.standing.dismissed.cancelled() => Ok(()),
             () = cancel.cancelled() => return,
             left = leave_now(&leaving, actor, force) => left,
         };
@@ -65,7 +65,7 @@ pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result
         // The caller may be gone.
         drop(told.send(left));
         if dismissed {
-            leaving.dismissed.cancel();
+            leaving.standing.dismissed.cancel();
         }
     });
     let stopped = || ProposeError::Unavailable { reason: "the daemon is stopping".to_owned() };

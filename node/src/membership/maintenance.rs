@@ -13,13 +13,11 @@ use swarm_raft::pacing;
 
 use crate::config::{self, Peers};
 use crate::core::Core;
+use crate::keys::ManagerKeys;
 use crate::membership::certificate::{self, Reaction};
 use crate::membership::key_distribution::other_managers;
-use crate::membership::keys::ManagerKeys;
 use crate::membership::{authority, known_peers, removal_notice, sealing};
 
-/// Interval between checks for task logs that can be removed.
-const INTERVAL: Duration = Duration::from_secs(60);
 /// Interval for checking keys and certificate. The check is periodic because setting the clock may make a
 /// certificate expire at any time.
 const LOOK: Duration = Duration::from_secs(5);
@@ -31,9 +29,6 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs
 const PROBATION: Duration = Duration::from_secs(30);
 /// Time limit for one call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The logs of a task that is missing from the state are kept for this many checks. The task may be missing only
-/// because the replica is behind.
-const LOOKS_BEFORE_PURGE: u32 = 3;
 
 /// Runs until cancelled. `peers` has the addresses that are stored on disk. The mesh and gossip already know these
 /// addresses.
@@ -46,7 +41,7 @@ pub(crate) async fn run(core: Arc<Core>, peers: Peers) {
         () = authority::follow(&core) => {}
         () = renew_refused_certificate(&core) => {}
         () = removal_notice::watch(&core) => {}
-        () = purge_logs(&core) => {}
+
     }
 }
 
@@ -65,7 +60,7 @@ async fn follow_members(core: &Core, mut kept: Peers) {
         }
         if view.removed_nodes.contains(&core.id) {
             tracing::warn!("this node was removed from the cluster");
-            core.dismissed.cancel();
+            core.standing.dismissed.cancel();
             return;
         }
         let peers = known_peers::updated(&kept, core.peers(), &view, core.id, core.incarnation);
@@ -208,28 +203,4 @@ pub(crate) fn serve_status(core: &Core) -> Result<Bytes, Refusal> {
         return Err(Refusal::new(RefusalCode::NotLeader, "this node is not the leader"));
     }
     Ok(frame::encode(&status.lag))
-}
-
-/// Removes the output of tasks that are no longer in the state.
-async fn purge_logs(core: &Core) {
-    let mut missing = std::collections::BTreeMap::new();
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        let Ok(kept) = core.logs.usage().await else { continue };
-        let view = core.consensus.view();
-        // An empty replica does not know the tasks yet, so their logs must stay.
-        if view.cluster.is_none() || core.quarantine.borrow().is_some() {
-            continue;
-        }
-        missing.retain(|task, _| kept.contains_key(task) && view.task_of_run(*task).is_none());
-        for task in kept.into_keys().filter(|task| view.task_of_run(*task).is_none()) {
-            let looks = missing.entry(task).or_insert(0u32);
-            *looks += 1;
-            if *looks >= LOOKS_BEFORE_PURGE
-                && let Err(error) = core.logs.remove(task).await
-            {
-                tracing::debug!(task_id = %task, %error, "cannot remove the output of an old task");
-            }
-        }
-    }
 }

@@ -3,11 +3,13 @@
 //! The heartbeats of such a node are part of its session, and of the stream with which it tails the log.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Node, NodeLink, Reachability};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::gossip::{Liveness, MemberInfo, StatusKey};
@@ -21,8 +23,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs until the node stops. Has no timer while no node is metered.
-pub(crate) async fn run(core: Arc<Core>) {
-    let work = async { tokio::join!(follow(&core), share_statuses(&core)) };
+pub(crate) async fn run(core: Arc<Core>, addresses: impl Fn() -> Vec<IpAddr>) {
+    let work = async { tokio::join!(follow(&core), share_statuses(&core, &addresses)) };
     core.tasks.token().run_until_cancelled(work).await;
 }
 
@@ -74,12 +76,12 @@ fn unprobed(core: &Core, view: &View) -> BTreeMap<NodeId, MemberInfo> {
         };
         Some((node.id, info))
     };
-    across.filter_map(entry).collect()
+    across.filter_map(entry).into_map()
 }
 
 /// Exchanges gossip's status maps across metered links when the other side needs them. The leader needs a metered
 /// node's status, such as a full disk. A metered node needs the addresses that sandboxed tenants must not reach.
-async fn share_statuses(core: &Core) {
+async fn share_statuses(core: &Core, addresses: impl Fn() -> Vec<IpAddr>) {
     let (mut views, mut told) = (core.consensus.cluster_views(), BTreeMap::new());
     while views.wait_for(|view| all(view).next().is_some()).await.is_ok() {
         core.consensus.pause(LOOK).await;
@@ -96,8 +98,8 @@ async fn share_statuses(core: &Core) {
                 frame::encode(&keys.map(|key| own.get(&key))),
                 leader.iter().filter_map(|id| view.nodes.get(id)).collect(),
             )
-        } else if leader == Some(core.id) && !core.sandbox.node_addresses().is_empty() {
-            (frame::encode(&core.sandbox.node_addresses()), all(&view).collect())
+        } else if leader == Some(core.id) && !addresses().is_empty() {
+            (frame::encode(&addresses()), all(&view).collect())
         } else {
             continue;
         };

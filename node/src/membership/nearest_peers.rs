@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_net::gossip::{Gossip, Liveness};
 use swarm_net::transport::Transport;
 use swarm_raft::Sources;
@@ -27,7 +28,7 @@ pub(crate) fn sources(
         if nodes.is_empty() {
             nodes.clone_from(&peers);
         }
-        nodes.sort_by_cached_key(|node| rank(me, *node, transport.round_trip(*node)));
+        nodes.order_by_key(|node| rank(me, *node, transport.round_trip(*node)));
         nodes
     })
 }

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use swarm_file::vault;
 use swarm_model::id::NodeId;
+use swarm_model::ordering::IntoMap as _;
 use swarm_net::port::Duplex;
 use swarm_net::quic::{Contact, Contacts, Mesh, Reach};
 use swarm_net::task::TaskGroup;
@@ -55,7 +56,7 @@ impl Internet for Machine {
 }
 
 fn environment() -> BTreeMap<String, String> {
-    VARIABLES.iter().filter_map(|it| Some(((*it).to_owned(), std::env::var(it).ok()?))).collect()
+    VARIABLES.iter().filter_map(|it| Some(((*it).to_owned(), std::env::var(it).ok()?))).into_map()
 }
 
 /// Uses the proxy of the environment, or else the one in the `stored` variables.

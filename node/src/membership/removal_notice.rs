@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use swarm_model::epoch::Epoch;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_net::allowance;
 use swarm_net::rpc::{Method, Refusal};
-use swarm_net::transport::CallError;
+use swarm_net::transport::{CallError, Members as _};
 
 use crate::core::Core;
-use crate::recovery::epoch;
 
 /// Time without a leader after which the managers are asked. An election takes less time than this.
 const SILENCE: Duration = Duration::from_secs(5);
@@ -55,10 +55,27 @@ async fn ask(core: &Core, manager: NodeId) {
 /// Handles a refusal by a manager. This node stops if the refusal says that the node was removed, and names the
 /// epoch that the node belongs to. An epoch is the period of a cluster between two recoveries.
 pub(crate) fn heed(core: &Core, by: NodeId, refusal: &Refusal) {
-    if refusal.removed_in().is_some_and(|told| epoch::dismisses(core, told))
-        && !core.dismissed.is_cancelled()
+    if refusal.removed_in().is_some_and(|told| dismisses(core, told))
+        && !core.standing.dismissed.is_cancelled()
     {
         tracing::warn!(peer = %by, "this node was removed from the cluster");
-        core.dismissed.cancel();
+        core.standing.dismissed.cancel();
     }
+}
+
+/// Whether a reported removal of this node is final. The leader has reported that the node was removed in the
+/// epoch `told`. If the removal is not final, [`crate::recovery::epoch`] decides what the report means.
+fn dismisses(core: &Core, told: Epoch) -> bool {
+    is_own(core.members.epoch(), is_quarantined(core), told)
+}
+
+pub(crate) fn is_quarantined(core: &Core) -> bool {
+    core.standing.quarantine.borrow().is_some()
+}
+
+/// Whether `told`, the epoch of a reported removal, is this node's own epoch. A node in quarantine may come from
+/// an older epoch, so it might never have been a member of the epoch that it has recorded. For such a node, the
+/// recorded epoch counts only if it is the cluster's first epoch.
+pub(crate) fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
+    ours.unwrap_or_default() == told && (!quarantined || told == Epoch::FIRST)
 }

@@ -26,8 +26,8 @@ use swarm_state::readers::unreadable;
 use tokio::time::Instant;
 
 use crate::core::Core;
+use crate::keys::ManagerKeys;
 use crate::membership::key_distribution::{hand_out, other_managers};
-use crate::membership::keys::ManagerKeys;
 use crate::propose;
 
 /// Deadline of a call to another manager.

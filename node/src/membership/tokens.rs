@@ -20,7 +20,7 @@ use swarm_model::node::Role;
 use swarm_net::ca::{ClusterSecret, Root};
 
 use crate::core::Core;
-use crate::membership::keys::ManagerKeys;
+use crate::keys::ManagerKeys;
 use crate::propose;
 
 /// How long to wait until this node's replica has a newly drawn token.

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::meter::{Meter, Times};
 use crate::core::Core;
+use crate::worker::Worker;
 
 /// What a sample measures: the tasks of this node, and the containers of the pods that run more than one.
 pub(super) fn subjects(core: &Core) -> Vec<TaskId> {
@@ -24,9 +25,9 @@ pub(super) fn subjects(core: &Core) -> Vec<TaskId> {
 }
 
 /// Asks the runtimes in turn. Each runtime is asked only about the tasks that no earlier runtime knew.
-pub(super) async fn read(core: &Core, tasks: Vec<TaskId>, detail: Detail) -> TaskCounters {
+pub(super) async fn read(worker: &Worker, tasks: Vec<TaskId>, detail: Detail) -> TaskCounters {
     let mut known = TaskCounters::new();
-    for runtime in core.runtimes.iter() {
+    for runtime in worker.runtimes.iter() {
         let open = tasks.iter().filter(|task| !known.contains_key(task)).copied();
         known.extend(runtime.counters(open.collect(), detail).await);
     }
@@ -35,12 +36,12 @@ pub(super) async fn read(core: &Core, tasks: Vec<TaskId>, detail: Detail) -> Tas
 
 /// What `tasks` have used since `meter` last saw them, or else since their start.
 pub(super) async fn measure(
-    core: &Core,
+    worker: &Worker,
     meter: &mut Meter,
     tasks: Vec<TaskId>,
 ) -> BTreeMap<TaskId, TaskUse> {
-    let all = read(core, tasks.clone(), Detail::Basic).await;
-    let (at, now) = (Instant::now(), core.clock.now());
+    let all = read(worker, tasks.clone(), Detail::Basic).await;
+    let (at, now) = (Instant::now(), worker.clock.now());
     let seen: Times = all.iter().map(|(task, it)| (*task, (it.cpu_us, at))).collect();
     let rates = meter.read(&tasks, &seen);
     let mut used = BTreeMap::new();

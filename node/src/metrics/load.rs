@@ -15,7 +15,7 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_runtime::Detail;
 
 use super::counters;
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// CPU time of tasks since their start, in microseconds.
 type CpuTimes = BTreeMap<TaskId, u64>;
@@ -25,12 +25,12 @@ const DEADLINE: Duration = Duration::from_secs(2);
 
 /// Asks `node` for the CPU times of `tasks`. `node` may be this node. If `node` does not respond, or runs a
 /// version without this call, its tasks are missing from the result.
-pub(crate) async fn ask(core: &Core, node: NodeId, tasks: Vec<TaskId>) -> CpuTimes {
-    if node == core.id {
-        return look(core, tasks).await;
+pub(crate) async fn ask(worker: &Worker, node: NodeId, tasks: Vec<TaskId>) -> CpuTimes {
+    if node == worker.id {
+        return look(worker, tasks).await;
     }
     let body = frame::encode(&tasks);
-    let answer = match core.transport.call(node, Method::TaskLoad, body, DEADLINE).await {
+    let answer = match worker.transport.call(node, Method::TaskLoad, body, DEADLINE).await {
         Ok(answer) => frame::decode(&answer).map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),
     };
@@ -41,22 +41,23 @@ pub(crate) async fn ask(core: &Core, node: NodeId, tasks: Vec<TaskId>) -> CpuTim
 }
 
 /// Answers another node.
-pub(crate) async fn serve(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve(worker: Arc<Worker>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |why: String| Refusal::new(RefusalCode::Malformed, why);
     let tasks: Vec<TaskId> = frame::decode(&body).map_err(|error| malformed(error.to_string()))?;
     if tasks.len() > TASKS_MAX {
         return Err(malformed(format!("{} tasks are over the limit of {TASKS_MAX}", tasks.len())));
     }
-    Ok(frame::encode(&look(&core, tasks).await))
+    Ok(frame::encode(&look(&worker, tasks).await))
 }
 
 /// Reads the counters now, because a service's window may be shorter than the interval of samples.
-async fn look(core: &Core, tasks: Vec<TaskId>) -> CpuTimes {
-    let all = counters::read(core, tasks, Detail::Basic).await;
+async fn look(worker: &Worker, tasks: Vec<TaskId>) -> CpuTimes {
+    let all = counters::read(worker, tasks, Detail::Basic).await;
     all.into_iter().map(|(task, it)| (task, it.cpu_us)).collect()
 }
 
 /// The messages, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;

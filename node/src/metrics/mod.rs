@@ -4,6 +4,7 @@ mod counters;
 pub(crate) mod load;
 pub(crate) mod meter;
 mod own_series;
+pub(crate) mod part;
 pub(crate) mod remote;
 pub mod sampler;
 pub(crate) mod sampling;

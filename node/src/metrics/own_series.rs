@@ -8,21 +8,21 @@ use swarm_metrics::{Exposition, Labels, machine};
 use swarm_state::latency::{BOUNDS_US, COMMITS, SYNCS};
 use tokio::time::timeout;
 
-use crate::core::Core;
+use crate::shipping::part::Shipping;
 
 /// Reads the series. `with_machine` adds those of node_exporter.
-pub(super) async fn read(core: Arc<Core>, with_machine: bool) -> Exposition {
-    let (mut out, view) = (Exposition::default(), core.consensus.view());
+pub(super) async fn read(shipping: Arc<Shipping>, with_machine: bool) -> Exposition {
+    let (mut out, view) = (Exposition::default(), shipping.consensus.view());
     let names = NodeNames::of(&view);
-    let node = Labels::default().with("node", names.get(core.id));
-    of_daemon(&mut out, &core, &node);
+    let node = Labels::default().with("node", names.get(shipping.id));
+    of_daemon(&mut out, &shipping, &node);
     // A data plane that hangs must not cost the other series.
-    let plane = timeout(Duration::from_secs(1), crate::network::status(&core)).await;
+    let plane = timeout(Duration::from_secs(1), crate::network::status(&shipping)).await;
     let paths = plane.ok().flatten().map(|it| it.peers).unwrap_or_default();
-    let lag = core.consensus.status_now().lag;
-    for id in view.nodes.keys().filter(|it| **it != core.id) {
+    let lag = shipping.consensus.status_now().lag;
+    for id in view.nodes.keys().filter(|it| **it != shipping.id) {
         let (peer, path) = (node.with("peer", names.get(*id)), paths.get(id));
-        if let Some(time) = core.transport.round_trip(*id) {
+        if let Some(time) = shipping.transport.round_trip(*id) {
             out.add(
                 "swarm_peer_round_trip_seconds",
                 "Round trip to a peer.",
@@ -61,28 +61,28 @@ pub(super) async fn read(core: Arc<Core>, with_machine: bool) -> Exposition {
             );
         }
     }
-    let work = core.work;
+    let work = shipping.work;
     let complete = move || {
         if with_machine {
             out.add(
                 "node_time_seconds",
                 "The node's clock.",
                 &node,
-                core.clock.now().as_millis() as f64 / 1e3,
+                shipping.clock.now().as_millis() as f64 / 1e3,
             );
-            machine::expose(&mut out, &node, &core.description.hostname, &core.data_dir);
+            machine::expose(&mut out, &node, &shipping.description.hostname, &shipping.data_dir);
         }
         out
     };
     work.run(complete).await
 }
 
-fn of_daemon(out: &mut Exposition, core: &Core, node: &Labels) {
-    let (status, offered) = (core.consensus.status_now(), &core.description.resources);
+fn of_daemon(out: &mut Exposition, shipping: &Shipping, node: &Labels) {
+    let (status, offered) = (shipping.consensus.status_now(), &shipping.description.resources);
     // A node that is cut off still remembers its last leader.
-    let patience = core.stretch(Duration::from_secs(5));
-    let has_leader = status.leader.is_some() && core.silence().is_some_and(|it| it < patience);
-    let expiry = core.identity.borrow().expires_at();
+    let patience = shipping.stretch(Duration::from_secs(5));
+    let has_leader = status.leader.is_some() && shipping.silence().is_some_and(|it| it < patience);
+    let expiry = shipping.identity.borrow().expires_at();
     for (name, help, value) in [
         ("machine_memory_bytes", "Memory that the node offers.", offered.memory.0),
         ("swarm_raft_leader_known", "Whether the node hears a leader.", has_leader.into()),
@@ -96,7 +96,7 @@ fn of_daemon(out: &mut Exposition, core: &Core, node: &Labels) {
         (
             "swarm_start_time_seconds",
             "When the daemon started.",
-            core.started_at.as_millis() / 1000,
+            shipping.started_at.as_millis() / 1000,
         ),
         (
             "swarm_certificate_expiry_timestamp_seconds",
@@ -106,7 +106,7 @@ fn of_daemon(out: &mut Exposition, core: &Core, node: &Labels) {
     ] {
         out.add(name, help, node, value);
     }
-    for it in core.shipping.status() {
+    for it in shipping.shipper.status() {
         let sink = node.with("sink", &it.name);
         out.add(
             "swarm_log_lines_shipped_total",
@@ -131,7 +131,7 @@ fn of_daemon(out: &mut Exposition, core: &Core, node: &Labels) {
     out.add(
         "swarm_build_info",
         "The daemon's version.",
-        &node.with("version", &core.description.version),
+        &node.with("version", &shipping.description.version),
         1,
     );
     for (name, help, latency) in [

@@ -14,48 +14,49 @@ use swarm_runtime::Detail;
 
 use super::meter::Meter;
 use super::{counters, own_series};
-use crate::core::Core;
+use crate::metrics::part::Metrics;
 
 const DEADLINE: Duration = Duration::from_secs(3);
 
 /// Asks `node`, which may be this node. An error says why the node did not answer.
 pub(crate) async fn ask(
-    core: &Arc<Core>,
+    metrics: &Arc<Metrics>,
     node: NodeId,
     question: Question,
 ) -> Result<Answer, String> {
-    if node == core.id {
-        return answer(core.clone(), question).await;
+    if node == metrics.id {
+        return answer(metrics.clone(), question).await;
     }
     let call =
-        core.transport.call(node, Method::Metrics, codec::encode(&question).into(), DEADLINE);
+        metrics.transport.call(node, Method::Metrics, codec::encode(&question).into(), DEADLINE);
     let bytes = call.await.map_err(|error| crate::remote::reason(error).to_string())?;
     codec::decode(&bytes).unwrap_or_else(|| Err("its answer is unreadable".to_owned()))
 }
 
 /// Answers another node.
-pub(crate) async fn serve(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve(metrics: Arc<Metrics>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = || Refusal::new(RefusalCode::Malformed, "the question is unreadable");
     let question = codec::decode(&body).ok_or_else(malformed)?;
-    Ok(codec::encode(&answer(core, question).await).into())
+    Ok(codec::encode(&answer(metrics, question).await).into())
 }
 
-async fn answer(core: Arc<Core>, question: Question) -> Result<Answer, String> {
+async fn answer(metrics: Arc<Metrics>, question: Question) -> Result<Answer, String> {
     match question {
         Question::Scrape { tasks, with_node, with_machine } => {
-            let tasks = counters::read(&core, tasks, Detail::Full).await;
+            let tasks = counters::read(&metrics, tasks, Detail::Full).await;
             let own = if with_node {
-                own_series::read(core, with_machine).await
+                own_series::read(Arc::clone(&metrics), with_machine).await
             } else {
                 Exposition::default()
             };
             Ok(Answer::Scrape(own, tasks))
         }
-        Question::Sample => Ok(Answer::Sample(sample(&core).await)),
+        Question::Sample => Ok(Answer::Sample(sample(&metrics).await)),
         Question::History { subjects, window, now } => {
-            let window = window.shifted(i64::from(unix_seconds(core.clock.now())) - i64::from(now));
-            let work = core.work;
-            work.run(move || curves(&core.sampler.history(), subjects, window))
+            let window =
+                window.shifted(i64::from(unix_seconds(metrics.clock.now())) - i64::from(now));
+            let work = metrics.work;
+            work.run(move || curves(&metrics.sampler.history(), subjects, window))
                 .await
                 .map(Answer::History)
         }
@@ -63,10 +64,11 @@ async fn answer(core: Arc<Core>, question: Question) -> Result<Answer, String> {
 }
 
 /// The newest sample, and the tasks that have started since.
-async fn sample(core: &Core) -> Sample {
-    let (mut sample, mut new) = (core.sampler.newest.borrow().clone(), counters::subjects(core));
+async fn sample(metrics: &Metrics) -> Sample {
+    let (mut sample, mut new) =
+        (metrics.sampler.newest.borrow().clone(), counters::subjects(metrics));
     new.retain(|it| !sample.tasks.contains_key(it));
-    sample.tasks.extend(counters::measure(core, &mut Meter::default(), new).await);
+    sample.tasks.extend(counters::measure(metrics, &mut Meter::default(), new).await);
     sample
 }
 

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::counters;
 use super::meter::Meter;
-use crate::core::Core;
 use crate::disk;
+use crate::metrics::part::Metrics;
 
 /// The history's directory in the data directory.
 const DIR: &str = "metrics";
@@ -25,7 +25,7 @@ const WARM_UP: Duration = Duration::from_millis(500);
 
 /// The parts of sampling that block.
 struct Recorder {
-    core: Arc<Core>,
+    metrics: Arc<Metrics>,
     machine: MachineMeter,
     archive: Archive,
     begun: Instant,
@@ -33,26 +33,26 @@ struct Recorder {
 }
 
 /// Samples until the node stops.
-pub(crate) async fn run(core: Arc<Core>) {
-    let (stop, own, mut meter) = (core.tasks.token(), core.clone(), Meter::default());
-    let mut recorder = core.work.run(move || Recorder::open(own)).await;
-    counters::measure(&core, &mut meter, counters::subjects(&core)).await;
+pub(crate) async fn run(metrics: Arc<Metrics>) {
+    let (stop, own, mut meter) = (metrics.tasks.token(), metrics.clone(), Meter::default());
+    let mut recorder = metrics.work.run(move || Recorder::open(own)).await;
+    counters::measure(&metrics, &mut meter, counters::subjects(&metrics)).await;
     let (mut pause, interval) = (WARM_UP, units::millis(INTERVAL));
     while stop.run_until_cancelled(sleep(pause)).await.is_some() {
-        let used = counters::measure(&core, &mut meter, counters::subjects(&core)).await;
-        recorder = core.work.run(move || recorder.record(used)).await;
+        let used = counters::measure(&metrics, &mut meter, counters::subjects(&metrics)).await;
+        recorder = metrics.work.run(move || recorder.record(used)).await;
         pause =
-            Duration::from_millis(interval + PHASE_MS - core.clock.now().as_millis() % interval);
+            Duration::from_millis(interval + PHASE_MS - metrics.clock.now().as_millis() % interval);
     }
-    if !core.dismissed.is_cancelled() {
-        core.work.run(move || recorder.save(Archive::close)).await;
+    if !metrics.standing.dismissed.is_cancelled() {
+        metrics.work.run(move || recorder.save(Archive::close)).await;
     }
 }
 
 impl Recorder {
-    fn open(core: Arc<Core>) -> Self {
-        let mut history = core.sampler.history();
-        let (archive, stored, lost) = Archive::open(core.data_dir.join(DIR));
+    fn open(metrics: Arc<Metrics>) -> Self {
+        let mut history = metrics.sampler.history();
+        let (archive, stored, lost) = Archive::open(metrics.data_dir.join(DIR));
         *history = stored;
         drop(history);
         if lost > 0 {
@@ -62,15 +62,15 @@ impl Recorder {
             );
         }
         let mut machine = MachineMeter::default();
-        let first = machine.read(&core.data_dir, Duration::ZERO);
-        core.sampler.newest.send_modify(|it| it.machine = Some(first));
-        Self { core, machine, archive, begun: Instant::now(), is_failing: false }
+        let first = machine.read(&metrics.data_dir, Duration::ZERO);
+        metrics.sampler.newest.send_modify(|it| it.machine = Some(first));
+        Self { metrics, machine, archive, begun: Instant::now(), is_failing: false }
     }
 
     fn record(mut self, tasks: BTreeMap<TaskId, TaskUse>) -> Self {
-        let core = self.core.clone();
-        let (view, time) = (core.consensus.view(), unix_seconds(core.clock.now()));
-        let machine = self.machine.read(&core.data_dir, self.begun.elapsed());
+        let metrics = self.metrics.clone();
+        let (view, time) = (metrics.consensus.view(), unix_seconds(metrics.clock.now()));
+        let machine = self.machine.read(&metrics.data_dir, self.begun.elapsed());
         let mut samples: BTreeMap<Key, [f32; 2]> = machine.samples().collect();
         for (task, used) in tasks.iter().filter_map(|(id, it)| Some((view.tasks.get(id)?, it))) {
             let [cpu, memory] =
@@ -78,23 +78,24 @@ impl Recorder {
             *cpu += used.cpu_milli as f32;
             *memory += used.memory as f32;
         }
-        core.sampler.newest.send_replace(Sample { machine: Some(machine), tasks });
-        if core.sampler.history().ends_hour(time) {
+        metrics.sampler.newest.send_replace(Sample { machine: Some(machine), tasks });
+        if metrics.sampler.history().ends_hour(time) {
             // A replica that has just started, or is being rebuilt, lacks services that exist.
-            if self.begun.elapsed() > 6 * INTERVAL && core.quarantine.borrow().is_none() {
-                core.sampler.history().retain(|it| view.services.contains_key(&it));
+            if self.begun.elapsed() > 6 * INTERVAL && metrics.standing.quarantine.borrow().is_none()
+            {
+                metrics.sampler.history().retain(|it| view.services.contains_key(&it));
             }
             self.save(Archive::save_hour);
         }
-        core.sampler.history().record(time, samples);
+        metrics.sampler.history().record(time, samples);
         self
     }
 
     fn save(&mut self, write: fn(&mut Archive, &History) -> io::Result<()>) {
         // The last free space belongs to the replica and the tasks.
-        let saved = match disk::free_bytes(&self.core.data_dir) < 2 * disk::RESERVE_BYTES {
+        let saved = match disk::free_bytes(&self.metrics.data_dir) < 2 * disk::RESERVE_BYTES {
             true => Err(io::ErrorKind::StorageFull.into()),
-            false => write(&mut self.archive, &self.core.sampler.history()),
+            false => write(&mut self.archive, &self.metrics.sampler.history()),
         };
         if let (Err(error), false) = (&saved, self.is_failing) {
             tracing::warn!(%error, "cannot store the metrics' history, which stays in memory");

@@ -62,6 +62,7 @@ fn in_host_network(filter: PortFilter, ports: &[Port]) -> Option<String> {
 }
 
 /// The request, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const FUZZ: swarm_model::fuzz::Target = swarm_model::fuzz::Target::new(
     "node.firewalls-ask",
     swarm_net::fuzz::message::<Traffic>,

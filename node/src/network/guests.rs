@@ -8,7 +8,6 @@ use swarm_runtime::Interface;
 
 use super::sandbox::Sandbox;
 use super::tenants::{GUESTS, guest_subnet};
-use crate::core::Core;
 
 /// The address of a guest. Dropping it cuts the container off.
 #[derive(Debug)]
@@ -22,7 +21,7 @@ impl Guest {
     ///
     /// # Errors
     /// When the node has no data plane, or no address is free.
-    pub(crate) fn admit(core: &Core, task: TaskId) -> Result<Self, String> {
+    pub(crate) fn admit(sandbox: &Sandbox, task: TaskId) -> Result<Self, String> {
         if !rustix::process::geteuid().is_root() {
             return Err("a node without root cannot isolate the containers of tenants".to_owned());
         }
@@ -32,12 +31,12 @@ impl Guest {
         let start = usize::try_from(task.raw() % u128::from(subnet.size())).unwrap_or_default();
         let mut all = all.clone().skip(start).chain(all).map(Ipv4Addr::from);
         let mut address = None;
-        core.sandbox.0.send_modify(|facts| {
+        sandbox.0.send_modify(|facts| {
             address = all.find(|it| !facts.guests.contains_key(it));
             facts.guests.extend(address.map(|it| (it, task)));
         });
         let address = address.ok_or("this node runs too many build steps: try again")?;
-        Ok(Self { sandbox: core.sandbox.clone(), address })
+        Ok(Self { sandbox: sandbox.clone(), address })
     }
 
     /// The interface for the container's launch.

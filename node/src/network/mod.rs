@@ -14,6 +14,7 @@ mod keys;
 mod lans;
 mod meanings;
 pub(crate) mod node_addresses;
+pub(crate) mod part;
 mod policies;
 mod ports;
 mod reconnect;
@@ -51,6 +52,7 @@ use tokio::time::Instant;
 
 use crate::config::NodeConfig;
 use crate::core::Core;
+use crate::network::part::Overlay;
 
 pub(crate) use keys::serve;
 pub(crate) use ports::within as published_ports;
@@ -111,12 +113,12 @@ pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, S
 }
 
 /// Runs until the node stops. `listen` is the listening address of the mesh.
-pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr, read: Reader) {
-    let cancel = core.tasks.token();
+pub(crate) async fn run(overlay: Arc<Overlay>, listen: SocketAddr, read: Reader) {
+    let cancel = overlay.tasks.token();
     let (told, hears) = watch::channel(0);
-    let dir = core.data_dir.join(DIR);
-    let relay = core.relay.run(&dir, &*core.transport, hears.clone());
-    let work = join3(follow(&core, listen, read, told), keys::run(&core, hears), relay);
+    let dir = overlay.data_dir.join(DIR);
+    let relay = overlay.relay.run(&dir, &*overlay.transport, hears.clone());
+    let work = join3(follow(&overlay, listen, read, told), keys::run(&overlay, hears), relay);
     cancel.run_until_cancelled(Box::pin(work)).await;
 }
 
@@ -127,17 +129,15 @@ fn has_networks(view: &Arc<View>) -> bool {
 
 /// Keeps a data plane running while the cluster has networks. Increments the counter in `told` each time the data
 /// plane receives a new topology.
-async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Sender<u64>) {
-    let mut views = core.consensus.task_views();
-    let (mut members, mut facts) = (core.gossip.members(), core.sandbox.0.subscribe());
-    let mut posts = core.board.get().map(|board| board.posts());
+async fn follow(overlay: &Overlay, listen: SocketAddr, read: Reader, told: watch::Sender<u64>) {
+    let mut views = overlay.consensus.task_views();
+    let (mut members, mut facts) = (overlay.gossip.members(), overlay.sandbox.0.subscribe());
+    let mut posts = overlay.board.get().map(|board| board.posts());
     // The ports that other programs occupy, as last reported to the other nodes.
     let mut reported = String::new();
     loop {
-        if views.wait_for(has_networks).await.is_err() {
-            return;
-        }
-        let mut connection = match start(core, listen).await {
+        let Ok(()) = views.wait_for(has_networks).await.map(drop) else { return };
+        let mut connection = match start(overlay, listen).await {
             Ok(connection) => connection,
             Err(why) => {
                 tracing::error!(why, "container networks do not work on this node yet");
@@ -145,34 +145,36 @@ async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Send
                 continue;
             }
         };
-        if tenants::has_sandbox(&core.consensus.view()) {
+        if tenants::has_sandbox(&overlay.consensus.view()) {
             // A topology without the addresses of the nodes would open them for the tenants that are running.
             drop(tokio::time::timeout(PATIENCE, facts.wait_for(|it| !it.own.is_empty())).await);
         }
         let mut earliest_end = pin!(tokio::time::sleep(RETRY));
-        let mut tracker = tracker::Tracker::new(core.id, listen, read);
-        tracker.tunnels = core.transport.tunnels().and_then(|(_, port)| port.address());
+        let mut tracker = tracker::Tracker::new(overlay.id, listen, read);
+        tracker.tunnels = overlay.transport.tunnels().and_then(|(_, port)| port.address());
         let mut interfaces = reconnect::Interfaces::default();
         loop {
             let view = views.borrow_and_update().clone();
             members.borrow_and_update();
             tracker.learn(&facts.borrow_and_update());
             if !has_networks(&view) {
-                remove(core).await;
-                taken_ports::tell(core, &[], &mut reported);
+                remove(overlay).await;
+                taken_ports::tell(overlay, &[], &mut reported);
                 break;
             }
-            if let Some(request) = tracker.advance(core.with_own_statuses(&view), core.heard()) {
+            if let Some(request) =
+                tracker.advance(overlay.with_own_statuses(&view), overlay.heard())
+            {
                 // The keys and the relay depend on the peers, which only a whole topology changes.
                 let is_whole = matches!(request, Request::Set(_));
-                if !set(core, request).await {
+                if !set(overlay, request).await {
                     break;
                 }
                 if is_whole {
                     told.send_modify(|count| *count += 1);
                 }
             }
-            interfaces.follow(core, &view, tracker.ipv6()).await;
+            interfaces.follow(overlay, &view, tracker.ipv6()).await;
             let next = Instant::now() + GATHER;
             tokio::select! {
                 changed = views.changed() => if changed.is_err() { return },
@@ -180,12 +182,12 @@ async fn follow(core: &Core, listen: SocketAddr, read: Reader, told: watch::Send
                 Ok(()) = facts.changed() => {}
                 Some(()) = async { posts.as_mut()?.changed().await.ok() } => {}
                 news = connection.read_u8() => match news {
-                    Ok(_) => if let Some(status) = status(core).await {
-                        taken_ports::tell(core, &status.taken_ports, &mut reported);
+                    Ok(_) => if let Some(status) = status(overlay).await {
+                        taken_ports::tell(overlay, &status.taken_ports, &mut reported);
                         told.send_if_modified(|_| status.peers.values().any(|it| it.wants_key));
                     },
                     Err(_closed) => {
-                        let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
+                        let why = std::fs::read_to_string(overlay.data_dir.join(DIR).join(FAILURE));
                         let why = why.unwrap_or_else(|_none| NO_REASON.to_owned());
                         tracing::error!(why, "the data plane exited: restarting it");
                         earliest_end.as_mut().await;

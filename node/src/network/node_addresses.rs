@@ -14,6 +14,7 @@ use swarm_runtime::process::DATA_PLANE;
 use super::tenants::has_sandbox;
 use crate::core::Core;
 use crate::membership::interfaces;
+use crate::network::part::Overlay;
 
 /// The pause between two readings: after a change, and at most.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
@@ -25,31 +26,32 @@ const FILE: &str = "node-addresses";
 /// The addresses of each node, one on each line.
 type Lists = BTreeMap<NodeId, String>;
 
-/// Keeps [`Core::sandbox`] up to date until the node stops.
-pub(crate) async fn run(core: Arc<Core>) {
-    core.tasks.token().run_until_cancelled(follow(&core)).await;
+/// Keeps [`Overlay::sandbox`] up to date until the node stops.
+pub(crate) async fn run(overlay: Arc<Overlay>) {
+    overlay.tasks.token().run_until_cancelled(follow(&overlay)).await;
 }
 
-async fn follow(core: &Core) {
-    let (mut views, mut pause) = (core.consensus.cluster_views(), PAUSES.0);
+async fn follow(overlay: &Overlay) {
+    let (mut views, mut pause) = (overlay.consensus.cluster_views(), PAUSES.0);
     // A restarted daemon begins with an empty status, so the last list of each node is kept.
     let (mut lists, mut stored) = (Lists::new(), None);
     while views.wait_for(|view| has_sandbox(view)).await.is_ok() {
         if stored.is_none() {
-            lists = load(core).await;
+            lists = load(overlay).await;
             stored = Some(lists.clone());
         }
-        let own = match core.work.run(interfaces::addresses).await {
+        let own = match overlay.work.run(interfaces::addresses).await {
             Ok(all) => BTreeSet::from_iter(all),
-            Err(_unreadable) => core.sandbox.0.borrow().own.clone(),
+            Err(_unreadable) => overlay.sandbox.0.borrow().own.clone(),
         };
-        publish(core, &own);
-        let (view, mut nodes) = (core.consensus.view(), BTreeSet::new());
+        publish(overlay, &own);
+        let (view, mut nodes) = (overlay.consensus.view(), BTreeSet::new());
         lists.retain(|id, _| view.nodes.contains_key(id));
         for node in view.nodes.values() {
             nodes.extend(node.status.addr.parse().map(|it: SocketAddr| it.ip().to_canonical()));
             lists.extend(
-                core.gossip
+                overlay
+                    .gossip
                     .status(node.id)
                     .get(&StatusKey::Addresses)
                     .map(|it| (node.id, String::from_utf8_lossy(it).into_owned())),
@@ -60,12 +62,12 @@ async fn follow(core: &Core) {
                 list.lines().take(ADDRESSES_MAX).filter_map(|it| it.parse::<IpAddr>().ok()),
             );
         }
-        let is_changed = core.sandbox.0.send_if_modified(|facts| {
+        let is_changed = overlay.sandbox.0.send_if_modified(|facts| {
             let is_changed = (&facts.own, &facts.nodes) != (&own, &nodes);
             (facts.own, facts.nodes) = (own, nodes);
             is_changed
         });
-        if stored.as_ref() != Some(&lists) && store(core, &lists).await {
+        if stored.as_ref() != Some(&lists) && store(overlay, &lists).await {
             stored = Some(lists.clone());
         }
         pause = if is_changed { PAUSES.0 } else { PAUSES.1.min(pause * 2) };

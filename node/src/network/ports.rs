@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use swarm_gate::networks::has_closed_ports;
 use swarm_model::endpoint::Balance;
 use swarm_model::id::NodeId;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -54,7 +55,7 @@ pub(crate) fn within(
         let ports = service.spec.task_template.ports.iter().filter(|port| port.is_ingress());
         ports.map(move |port| (key(port), service))
     });
-    let owners: BTreeMap<Key, &Service> = declared.map(|(key, it)| (key, &**it)).collect();
+    let owners: BTreeMap<Key, &Service> = declared.map(|(key, it)| (key, &**it)).into_map();
     // A port without tasks refuses connections.
     let empty = |service: &Service| Targets {
         is_reserved: true,
@@ -62,7 +63,7 @@ pub(crate) fn within(
         ..Targets::default()
     };
     let mut found: BTreeMap<Key, Targets> =
-        owners.iter().map(|(key, service)| (*key, empty(service))).collect();
+        owners.iter().map(|(key, service)| (*key, empty(service))).into_map();
     // During an update, some tasks still have ports that their service has given up. Another service may already
     // own those ports.
     let is_owner = |task: &Task, port: &Port| {

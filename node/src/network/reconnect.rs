@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use swarm_model::id::{ObjectId, TaskId};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::view::View;
 use swarm_network::ipv6::Ipv6;
 
@@ -34,7 +35,7 @@ impl Interfaces {
         let running: Vec<_> = tasks.filter(|task| task.status.runs()).collect();
         for task in running {
             let Some(process) = task.status.pid.map(|pid| (task.id, pid)) else { continue };
-            let wanted: BTreeMap<_, _> = addresses(view, task).collect();
+            let wanted = addresses(view, task).into_map();
             // A container seen for the first time is checked too, because its networks may have changed while it
             // was starting.
             if before.get(&process) != Some(&wanted) {

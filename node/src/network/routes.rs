@@ -14,10 +14,12 @@ use futures::future::join_all;
 use swarm_control::subnets::{Route, Routes};
 use swarm_model::id::NodeId;
 use swarm_model::network::POOL;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::subnet::Subnet;
 use swarm_net::rpc::{Method, Refusal};
 
 use crate::core::Core;
+use crate::worker::Worker;
 
 /// The body of a request for routes, and the heading of the answer. Each further line of the answer is a route.
 pub(crate) const QUESTION: &str = "routes\n";
@@ -59,29 +61,29 @@ pub(crate) fn read(text: &str) -> Vec<Route> {
     text.lines().skip(1).filter_map(route).collect()
 }
 
-async fn own(core: &Core) -> Vec<Route> {
+async fn own(worker: &Worker) -> Vec<Route> {
     // A simulated node has no images. It must not depend on the routes of the machine that runs the simulation.
-    if core.images.is_none() {
+    if worker.images.is_none() {
         return Vec::new();
     }
-    core.work.run(here).await
+    worker.work.run(here).await
 }
 
 /// Answers [`QUESTION`].
 ///
 /// # Errors
 /// Never: the result has the type that all handlers of calls have.
-pub(crate) async fn serve(core: Arc<Core>) -> Result<Bytes, Refusal> {
-    Ok(encode(own(&core).await))
+pub(crate) async fn serve(worker: Arc<Worker>) -> Result<Bytes, Refusal> {
+    Ok(encode(own(&worker).await))
 }
 
 /// Asks all reachable nodes concurrently. A node that does not answer is left out.
-pub(crate) async fn of_all(core: &Core) -> Routes {
-    let others: Vec<NodeId> = core.heard().into_iter().filter(|id| *id != core.id).collect();
-    let answers = join_all(others.into_iter().map(|id| ask(core, id))).await;
+pub(crate) async fn of_all(worker: &Worker) -> Routes {
+    let others: Vec<NodeId> = worker.heard().into_iter().filter(|id| *id != worker.id).collect();
+    let answers = join_all(others.into_iter().map(|id| ask(worker, id))).await;
     let mut all: Routes = answers.into_iter().flatten().collect();
-    let routes = own(core).await;
-    all.insert(core.id, routes);
+    let routes = own(worker).await;
+    all.insert(worker.id, routes);
     all
 }
 
@@ -93,7 +95,7 @@ async fn ask(core: &Core, node: NodeId) -> Option<(NodeId, Vec<Route>)> {
 
 /// If there are too many routes, those in the pool and the wide ones are kept.
 fn encode(mut routes: Vec<Route>) -> Bytes {
-    routes.sort_by_key(|route| (!route.to.overlaps(POOL), route.to.prefix()));
+    routes.order_by_key(|route| (!route.to.overlaps(POOL), route.to.prefix()));
     let line = |route: &Route| format!("{} {}\n", route.to, route.interface);
     let lines: String = routes.iter().take(ROUTES_MAX).map(line).collect();
     Bytes::from(format!("{QUESTION}{lines}"))

@@ -13,6 +13,7 @@ use swarm_model::balancer::BalancerSpec;
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::kind::Kind;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::port::Port;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -209,7 +210,7 @@ impl Scope {
     pub(crate) fn tasks<'a>(&self, view: &'a View) -> Vec<&'a Arc<Task>> {
         let tasks = self.services.iter().flat_map(|id| self.tasks_of(view, *id));
         let mut tasks: Vec<_> = tasks.filter(|task| task.holds_node()).collect();
-        tasks.sort_unstable_by_key(|task| task.id);
+        tasks.order_by_key(|task| task.id);
         tasks
     }
 }

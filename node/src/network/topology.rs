@@ -13,6 +13,7 @@ use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
 use swarm_model::network::NetworkSpec;
 use swarm_model::object::Declaration as _;
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
@@ -116,7 +117,7 @@ pub(super) fn part(
         topology.lans.extend((!is_isolated && lans::is_lan(view, id)).then_some(id));
     }
     for task in scope.tasks(view).into_iter().filter(|task| !waits(view, task)) {
-        let addresses: BTreeMap<_, _> = addresses(view, task).collect();
+        let addresses = addresses(view, task).into_map();
         match task.node {
             _ if addresses.is_empty() => {}
             // A task that runs without a container on a rootless node is reachable only through this node's proxy.
@@ -189,7 +190,7 @@ fn local(
     let mut order: Vec<_> =
         task.template.runtime.program().networks.iter().map(|it| it.network).collect();
     if let Some(service) = view.services.get(&task.service) {
-        order.sort_by_key(|network| view.is_borrowed(&service.spec.namespace, *network));
+        order.order_by_key(|network| view.is_borrowed(&service.spec.namespace, *network));
     }
     let is_router = lans::is_router(view, &task.template);
     LocalTask {

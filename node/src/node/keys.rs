@@ -17,7 +17,7 @@ use swarm_net::ca::{JoinToken, Root};
 
 use super::Node;
 use crate::autolock::{control, grants, unread};
-use crate::membership::keys::ManagerKeys;
+use crate::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::membership::{authority, sealing};
 use crate::propose;

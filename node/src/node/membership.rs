@@ -35,9 +35,9 @@ impl Membership for Node {
             certificate_expires_at: identity.expires_at(),
             cgroup: Cgroups::kind().unwrap_or("none").to_owned(),
             rival: epoch::rival(core),
-            difference: core.difference.borrow().clone(),
+            difference: self.all.recovery.difference.borrow().clone(),
             impersonated: core.members.impersonated(),
-            lost: core.loss.as_ref().and_then(|loss| loss.shown(core.clock.now())),
+            lost: self.all.recovery.loss.as_ref().and_then(|loss| loss.shown(core.clock.now())),
             disk_bytes_written: bytes_written(),
             started_at: core.started_at,
         }
@@ -54,11 +54,11 @@ impl Membership for Node {
     }
 
     fn mesh(&self) -> Option<Arc<dyn Mesh>> {
-        Some(Arc::new(OwnMesh(self.core.clone())))
+        Some(Arc::new(OwnMesh(self.all.streams.clone())))
     }
 
     fn advertised_host(&self) -> Option<String> {
-        self.core.host.clone()
+        self.all.host.clone()
     }
 
     fn heard(&self) -> BTreeSet<NodeId> {
@@ -69,7 +69,9 @@ impl Membership for Node {
 
     fn quarantined(&self) -> BTreeMap<NodeId, String> {
         let mut all = self.told(StatusKey::Quarantine);
-        all.extend(self.core.quarantine.borrow().clone().map(|reason| (self.core.id, reason)));
+        all.extend(
+            self.core.standing.quarantine.borrow().clone().map(|reason| (self.core.id, reason)),
+        );
         all
     }
 
@@ -103,7 +105,7 @@ impl Membership for Node {
     }
 
     fn recover(&self, lost: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ProposeError>> {
-        running_node::order(&self.core, lost).boxed()
+        running_node::order(&self.all.recovery, lost).boxed()
     }
 
     fn backup(&self, stale: bool) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {

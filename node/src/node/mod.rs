@@ -13,20 +13,29 @@ use std::sync::Arc;
 use swarm_gate::backend::{ProposeError, Replica as _};
 use swarm_model::cluster::Cluster;
 use swarm_model::id::NodeId;
+use swarm_model::ordering::IntoMap as _;
 use swarm_net::gossip::StatusKey;
 
 use crate::core::Core;
-use crate::membership::keys::ManagerKeys;
+use crate::features::Features;
+use crate::keys::ManagerKeys;
+use crate::recovery::loss::Loss;
 
 /// A running node. Clones are handles to the same node.
 #[derive(Debug, Clone)]
 pub struct Node {
     core: Arc<Core>,
+    pub(crate) all: Arc<Features>,
 }
 
 impl Node {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
-        Self { core }
+    pub(crate) fn new(all: Arc<Features>) -> Self {
+        Self { core: all.core.clone(), all }
+    }
+
+    /// The log records that this node had, but that the cluster has lost.
+    pub fn loss(&self) -> Option<&Loss> {
+        self.all.recovery.loss.as_ref()
     }
 
     /// The status that each other node publishes by gossip under `key`. A metered node has only old copies.
@@ -40,7 +49,7 @@ impl Node {
             let text = status.get(&key)?;
             Some((id, String::from_utf8_lossy(text).into_owned()))
         };
-        others.filter_map(said).collect()
+        others.filter_map(said).into_map()
     }
 
     /// The state that all parts of the node share.

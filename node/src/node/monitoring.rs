@@ -30,7 +30,7 @@ impl Monitoring for Node {
     }
 
     fn log_sink_status(&self, node: NodeId) -> BoxFuture<'_, Option<SinkStatuses>> {
-        crate::shipping::calls::status(&self.core, node).boxed()
+        crate::shipping::calls::status(&self.all.shipping, node).boxed()
     }
 
     fn audit(
@@ -46,11 +46,11 @@ impl Monitoring for Node {
     }
 
     fn checkup(&self, node: NodeId, asked: Question) -> BoxFuture<'_, Result<Checkup, String>> {
-        remote::checkup::ask(&self.core, node, asked).boxed()
+        remote::checkup::ask(&self.all.worker, node, asked).boxed()
     }
 
     fn problem_source(&self) -> Option<&ProblemSource> {
-        Some(&self.core.problem_source)
+        Some(&self.all.alerts.problem_source)
     }
 
     fn test_channel(&self, channel: AlertChannel) -> BoxFuture<'_, Result<(), String>> {
@@ -66,6 +66,6 @@ impl Monitoring for Node {
         node: NodeId,
         question: swarm_gate::remote::metrics::Question,
     ) -> BoxFuture<'_, Result<swarm_gate::remote::metrics::Answer, String>> {
-        metrics::remote::ask(&self.core, node, question).boxed()
+        metrics::remote::ask(&self.all.metrics, node, question).boxed()
     }
 }

@@ -15,7 +15,7 @@ use crate::network::{self, firewalls};
 
 impl Networking for Node {
     fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
-        let runtime = self.core.runtimes.find("container");
+        let runtime = self.all.worker.runtimes.find("container");
         async move { runtime?.port_obstacle().await }.boxed()
     }
 
@@ -36,6 +36,6 @@ impl Networking for Node {
     }
 
     fn routes(&self) -> BoxFuture<'_, Routes> {
-        network::routes::of_all(&self.core).boxed()
+        network::routes::of_all(&self.all.worker).boxed()
     }
 }

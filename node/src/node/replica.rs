@@ -69,7 +69,7 @@ impl Replica for Node {
     }
 
     fn with_own_statuses(&self, view: Arc<View>) -> Arc<View> {
-        self.core.with_own_statuses(&view)
+        self.all.worker.with_own_statuses(&view)
     }
 
     fn propose_if(

@@ -21,11 +21,11 @@ use crate::remote::{self, logs};
 
 impl Workloads for Node {
     fn images(&self) -> Option<NodeImages> {
-        self.core.images.clone()
+        self.all.worker.images.clone()
     }
 
     fn begin_volume(&self, id: ObjectId, name: String) -> BoxFuture<'_, bool> {
-        let volumes = self.core.volumes.clone();
+        let volumes = self.all.worker.volumes.clone();
         self.core.work.run(move || volumes.provide(id, &name).is_ok()).boxed()
     }
 
@@ -34,15 +34,15 @@ impl Workloads for Node {
     }
 
     fn arrivals(&self) -> BoxStream<'static, Arrival> {
-        self.core.entrances.arrivals()
+        self.all.access.entrances.arrivals()
     }
 
     fn containers(&self) -> Option<LocalContainers> {
-        Some(Arc::new(crate::standalone::OwnContainers(self.core.clone())))
+        Some(Arc::new(crate::standalone::OwnContainers(self.all.worker.clone())))
     }
 
     fn reach(&self, node: NodeId, ask: Reach) -> BoxFuture<'_, Result<MessageStream, ReachError>> {
-        async move { remote::open(&self.core, node, ask).await }.boxed()
+        async move { remote::open(&self.all.sessions, node, ask).await }.boxed()
     }
 
     fn top(
@@ -50,7 +50,7 @@ impl Workloads for Node {
         node: NodeId,
         tasks: Vec<TaskId>,
     ) -> BoxFuture<'_, Result<Vec<TaskTop>, ReachError>> {
-        remote::top::ask(&self.core, node, tasks).boxed()
+        remote::top::ask(&self.all.worker, node, tasks).boxed()
     }
 
     fn logs(
@@ -61,10 +61,10 @@ impl Workloads for Node {
         search: Option<String>,
     ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
         if let Some(text) = search {
-            return logs::search(self.core.clone(), node, tasks, query, text);
+            return logs::search(self.all.worker.clone(), node, tasks, query, text);
         }
         if node == self.core.id {
-            return logs::own(&self.core, &tasks, query);
+            return logs::own(&self.all.worker, &tasks, query);
         }
         logs::fetch(self.core.transport.clone(), node, tasks, query)
     }

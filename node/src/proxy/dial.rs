@@ -14,6 +14,7 @@ use super::route::Target;
 use super::serve;
 use super::wire::{Ask, Message};
 use crate::core::Core;
+use crate::proxy::part::Proxying;
 
 /// Maximum number of tasks that are tried for one connection.
 const TRIES_MAX: usize = 8;
@@ -32,7 +33,7 @@ enum Miss {
 
 /// Tries `targets` in turn, then relays until the connection ends. If no task accepts, the client gets a reset.
 pub(super) async fn forward(
-    core: &Core,
+    proxying: &Proxying,
     client: Connection,
     targets: Vec<Target>,
     is_outside: bool,
@@ -43,12 +44,12 @@ pub(super) async fn forward(
             continue;
         }
         let ask = Ask { task, port, only_if_ready, is_outside };
-        let miss = match node == core.id {
-            true => match serve::connect(core, node, ask).await {
+        let miss = match node == proxying.id {
+            true => match serve::connect(proxying, node, ask).await {
                 Ok(server) => return client.relay_to(server).await,
                 Err(why) => Miss::Refused(why),
             },
-            false => match open(core, node, ask).await {
+            false => match open(proxying, node, ask).await {
                 Ok(stream) => return client.relay(stream).await,
                 Err(miss) => miss,
             },

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 
+use swarm_model::ordering::IntoMap as _;
+
 /// The loopback address for each name and port in the networks of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Endpoints(pub(super) BTreeMap<(String, u16), SocketAddrV4>);
@@ -23,6 +25,6 @@ impl Endpoints {
             let entry = all.entry(format!("SWARM_ENDPOINT_{name}_{port}"));
             entry.and_modify(|shared| *shared = None).or_insert_with(|| Some(at.to_string()));
         }
-        all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+        all.into_iter().filter_map(|(name, value)| Some((name, value?))).into_map()
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use super::dial;
 use super::relay::Connection;
 use super::route::Route;
-use crate::core::Core;
+use crate::proxy::part::Proxying;
 
 /// Pause after a failed `accept`, for example while the daemon has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ impl Listeners {
     /// Listens at each address in `wanted` that can be bound, and closes all other sockets.
     pub(super) fn set(
         &mut self,
-        core: &Arc<Core>,
+        proxying: &Arc<Proxying>,
         wanted: BTreeMap<SocketAddrV4, Route>,
         bind: impl Fn(SocketAddrV4) -> io::Result<net::TcpListener>,
     ) {
@@ -46,14 +46,14 @@ impl Listeners {
                 self.reroute(at, route);
                 continue;
             }
-            let permit = core.proxy.listeners.clone().try_acquire_owned();
+            let permit = proxying.proxy.listeners.clone().try_acquire_owned();
             let full =
                 |_none| io::Error::other("too many sockets for the daemon's limit of open files");
             match permit.map_err(full).and_then(|permit| Ok((register(bind(at)?)?, permit))) {
                 Ok((listener, permit)) => {
                     let (sender, route) = watch::channel(route);
-                    let accepting = accept(core.clone(), listener, route, permit);
-                    core.tasks.spawn("proxy listener", accepting);
+                    let accepting = accept(proxying.clone(), listener, route, permit);
+                    proxying.tasks.spawn("proxy listener", accepting);
                     self.open.insert(at, sender);
                 }
                 Err(error) => {
@@ -91,12 +91,12 @@ fn register(listener: net::TcpListener) -> io::Result<TcpListener> {
 
 /// Accepts connections until the sender of `route` is dropped.
 async fn accept(
-    core: Arc<Core>,
+    proxying: Arc<Proxying>,
     listener: TcpListener,
     mut route: watch::Receiver<Route>,
     _permit: OwnedSemaphorePermit,
 ) {
-    let (stop, mut was_full) = (core.tasks.token(), false);
+    let (stop, mut was_full) = (proxying.tasks.token(), false);
     loop {
         let accepted = tokio::select! {
             () = stop.cancelled() => return,
@@ -109,7 +109,7 @@ async fn accept(
         };
         let client = Connection::new(socket);
         let is_outside = route.borrow().is_outside(from.ip());
-        let limit = core.proxy.entering.of(is_outside);
+        let limit = proxying.proxy.entering.of(is_outside);
         let Ok(permit) = limit.clone().try_acquire_owned() else {
             if !std::mem::replace(&mut was_full, true) {
                 tracing::warn!(at = ?listener.local_addr().ok(), "the proxy has too many connections");
@@ -117,9 +117,9 @@ async fn accept(
             continue;
         };
         was_full &= limit.available_permits() < RELIEF;
-        let targets = route.borrow().order(core.id, from.ip(), core.draw());
-        let (shared, stop) = (core.clone(), stop.clone());
-        core.tasks.spawn("proxy connection", async move {
+        let targets = route.borrow().order(proxying.id, from.ip(), proxying.draw());
+        let (shared, stop) = (proxying.clone(), stop.clone());
+        proxying.tasks.spawn("proxy connection", async move {
             stop.run_until_cancelled(dial::forward(&shared, client, targets, is_outside)).await;
             drop(permit);
         });

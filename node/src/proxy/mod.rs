@@ -10,6 +10,7 @@ mod endpoints;
 mod files;
 mod handle;
 mod listeners;
+pub(crate) mod part;
 mod permission;
 mod plan;
 mod planner;
@@ -33,10 +34,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::rootless::Rootless;
 use self::stand_ins::StandIns;
-use crate::core::Core;
+use crate::proxy::part::Proxying;
 
 pub use handle::Proxy;
 pub(crate) use serve::serve;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) use wire::{ASK, MESSAGE};
 
 /// Changes of the cluster within this time are applied together.
@@ -52,16 +54,16 @@ enum Sockets {
 }
 
 /// Runs until the node stops. `listen` is the listening address of the mesh.
-pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
-    core.tasks.token().run_until_cancelled(Box::pin(follow(&core, listen))).await;
+pub(crate) async fn run(proxying: Arc<Proxying>, listen: SocketAddr) {
+    proxying.tasks.token().run_until_cancelled(Box::pin(follow(&proxying, listen))).await;
 }
 
-async fn follow(core: &Arc<Core>, listen: SocketAddr) {
-    let (mut views, mut members) = (core.consensus.task_views(), core.gossip.members());
+async fn follow(proxying: &Arc<Proxying>, listen: SocketAddr) {
+    let (mut views, mut members) = (proxying.consensus.task_views(), proxying.gossip.members());
     let is_root = geteuid().is_root();
     let is_needed =
         |view: &Arc<View>| !is_root || view.nodes.values().any(|node| is_rootless(node));
-    if core.consensus.cluster_views().wait_for(is_needed).await.is_err()
+    if proxying.consensus.cluster_views().wait_for(is_needed).await.is_err()
         || views.wait_for(|view| view.has_networks()).await.is_err()
     {
         return;
@@ -69,7 +71,7 @@ async fn follow(core: &Arc<Core>, listen: SocketAddr) {
     // Raise the daemon's limit on open files. Tasks do not inherit the higher limit.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
-    core.proxy.open(getrlimit(Resource::Nofile).current);
+    proxying.proxy.open(getrlimit(Resource::Nofile).current);
     let mut sockets = match is_root {
         true => Sockets::Root(StandIns::default()),
         false => Sockets::Rootless(Box::new(Rootless::new(listen.ip()))),
@@ -80,12 +82,12 @@ async fn follow(core: &Arc<Core>, listen: SocketAddr) {
         members.borrow_and_update();
         let is_new = match &mut sockets {
             Sockets::Root(_) => stand_ins::may_differ(&seen, &view),
-            Sockets::Rootless(rootless) => rootless.follow(core, view.clone()),
+            Sockets::Rootless(rootless) => rootless.follow(proxying, view.clone()),
         };
         if is_new || again.is_some_and(|at: Instant| at <= Instant::now()) {
             let repeats = match &mut sockets {
-                Sockets::Root(stand_ins) => stand_ins.apply(core, &view).await,
-                Sockets::Rootless(rootless) => rootless.apply(core).await,
+                Sockets::Root(stand_ins) => stand_ins.apply(proxying, &view).await,
+                Sockets::Rootless(rootless) => rootless.apply(proxying).await,
             };
             retry = if is_new { RETRY } else { (retry * 2).min(RETRY_MAX) };
             again = repeats.then(|| Instant::now() + retry);

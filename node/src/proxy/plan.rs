@@ -7,6 +7,7 @@ use swarm_control::rootless;
 use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::ingress::INGRESS;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::port::Protocol;
 use swarm_model::service::Service;
 use swarm_model::subnet::Subnet;
@@ -61,7 +62,7 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names> {
     let mut services: Vec<&Service> = view.services.values().map(|it| &**it).collect();
     // The addresses are derived from hashes. Sort by age, so that the older service keeps its address if two
     // hashes collide.
-    services.sort_by_key(|service| (service.meta.created_at, service.id));
+    services.order_by_key(|service| (service.meta.created_at, service.id));
     let (mut all, mut taken) = (BTreeMap::<ObjectId, Names>::new(), BTreeSet::new());
     for service in services {
         for (network, name, port) in names_of(view, service) {

@@ -18,9 +18,9 @@ use super::files;
 use super::listeners::Listeners;
 use super::planner::Planner;
 use super::route::Route;
-use crate::core::Core;
 use crate::membership::interfaces;
 use crate::network::tell_taken_ports;
+use crate::proxy::part::Proxying;
 
 /// The environment variable with the path of a task's endpoint file.
 const FILE_VARIABLE: &str = "SWARM_ENDPOINTS_FILE";
@@ -57,8 +57,10 @@ impl Rootless {
     }
 
     /// Follows a view. Returns whether [`Self::apply`] is needed, because more than routes has changed.
-    pub(super) fn follow(&mut self, core: &Core, view: Arc<View>) -> bool {
-        let Some(routes) = self.planner.advance(view, core.id, core.heard()) else { return true };
+    pub(super) fn follow(&mut self, proxying: &Proxying, view: Arc<View>) -> bool {
+        let Some(routes) = self.planner.advance(view, proxying.id, proxying.heard()) else {
+            return true;
+        };
         for (at, route) in routes.services {
             self.services.reroute(at, route);
         }
@@ -72,37 +74,37 @@ impl Rootless {
 
     /// Updates sockets, files and the tasks' variables to match the plan. Returns whether the call has to be
     /// repeated even if the view stays the same.
-    pub(super) async fn apply(&mut self, core: &Arc<Core>) -> bool {
+    pub(super) async fn apply(&mut self, proxying: &Arc<Proxying>) -> bool {
         let plan = &self.planner.plan;
         let (services, published, mut tasks) =
             (plan.services.clone(), plan.published.clone(), plan.tasks.clone());
         // Published ports require the call to be repeated, because the machine's addresses can change at any time.
         let has_ports = !published.is_empty();
-        self.publish(core, published).await;
-        self.services.set(core, services, TcpListener::bind);
+        self.publish(proxying, published).await;
+        self.services.set(proxying, services, TcpListener::bind);
         // If the proxy could not open an address, another program may be listening there. Tasks must therefore not
         // be given that address.
         for endpoints in tasks.values_mut() {
             endpoints.0.retain(|_name, at| !self.services.failed().contains_key(at));
         }
-        self.write(core, &tasks).await;
+        self.write(proxying, &tasks).await;
         let variables = |(task, endpoints): (&TaskId, &Endpoints)| {
             let mut variables = endpoints.variables();
-            let file = files::path(&core.data_dir, *task).display().to_string();
+            let file = files::path(&proxying.data_dir, *task).display().to_string();
             variables.insert(FILE_VARIABLE.to_owned(), file);
             (*task, variables)
         };
-        core.proxy.variables.set(tasks.iter().map(variables).collect());
+        proxying.proxy.variables.set(tasks.iter().map(variables).collect());
         has_ports || self.write_failed || !self.services.failed().is_empty()
     }
 
     /// Opens the published ports, with a separate socket for each IPv4 address of the node. A wildcard socket
     /// would conflict with tasks that use the same port on their own loopback addresses.
-    async fn publish(&mut self, core: &Arc<Core>, ports: BTreeMap<u16, Route>) {
+    async fn publish(&mut self, proxying: &Arc<Proxying>, ports: BTreeMap<u16, Route>) {
         let mut addresses = vec![self.listen];
         if self.listen.is_unspecified() && !ports.is_empty() {
             // After an error, the sockets stay as they are.
-            let Ok(all) = core.work.run(interfaces::list).await else { return };
+            let Ok(all) = proxying.work.run(interfaces::list).await else { return };
             addresses = all.into_iter().map(|it| it.ip).collect();
         }
         let ipv4 = |ip: IpAddr| match ip.to_canonical() {
@@ -113,24 +115,25 @@ impl Rootless {
         let wanted = ports.iter().flat_map(|(port, route)| {
             addresses.iter().map(|ip| (SocketAddrV4::new(*ip, *port), route.clone()))
         });
-        self.published.set(core, wanted.collect(), TcpListener::bind);
+        self.published.set(proxying, wanted.collect(), TcpListener::bind);
         self.addresses = addresses;
         let taken = self.published.failed().iter().filter(|(_, why)| **why == ErrorKind::AddrInUse);
         let taken: BTreeSet<u16> = taken.map(|(at, _)| at.port()).collect();
         let entry =
             |port| TakenPort { protocol: Protocol::Tcp, port, program: None, process: None };
         let taken: Vec<TakenPort> = taken.into_iter().map(entry).collect();
-        tell_taken_ports(core, &taken, &mut self.reported);
+        tell_taken_ports(proxying, &taken, &mut self.reported);
     }
 
     /// Updates the endpoint files. A full disk must not keep tasks from starting, so a failure is only logged.
-    async fn write(&mut self, core: &Core, tasks: &BTreeMap<TaskId, Endpoints>) {
+    async fn write(&mut self, proxying: &Proxying, tasks: &BTreeMap<TaskId, Endpoints>) {
         if self.written.as_ref() == Some(tasks) {
             return;
         }
-        let (dir, now) = (core.data_dir.clone(), tasks.clone());
+        let (dir, now) = (proxying.data_dir.clone(), tasks.clone());
         let before = self.written.take().unwrap_or_default();
-        let written = core.work.run(move || files::write(&dir, &before, &now).map(|()| now)).await;
+        let written =
+            proxying.work.run(move || files::write(&dir, &before, &now).map(|()| now)).await;
         if let Some(error) = written.as_ref().err().filter(|_| !self.write_failed) {
             tracing::warn!(%error, "cannot write the endpoint files of tasks");
         }

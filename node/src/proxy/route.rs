@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, TaskId};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::subnet::Subnet;
 use swarm_network::loopback::hash;
 
@@ -44,7 +45,7 @@ impl Route {
         };
         let mut targets = self.targets.clone();
         // Rendezvous hashing: the order of two tasks does not depend on the other tasks.
-        targets.sort_by_cached_key(|target| {
+        targets.order_by_key(|target| {
             let is_far = self.balance == Balance::Near && target.node != own;
             (is_far, hash(&format!("{key} {}", target.task)))
         });

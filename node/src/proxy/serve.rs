@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::permission;
 use super::relay::Connection;
 use super::wire::{Ask, Message};
-use crate::core::Core;
+use crate::proxy::part::Proxying;
 
 /// How long a denied request waits for this node's replica to catch up. The request may have been denied only
 /// because the replica does not contain the caller's task yet.
@@ -25,16 +25,16 @@ const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Serves one connection of node `caller`.
 pub(crate) async fn serve(
-    core: Arc<Core>,
+    proxying: Arc<Proxying>,
     caller: NodeId,
     hello: Bytes,
     mut stream: MessageStream,
 ) {
     let Ok(ask) = frame::decode::<Ask>(&hello) else { return };
-    let permit = core.proxy.served.of(ask.is_outside).try_acquire();
+    let permit = proxying.proxy.served.of(ask.is_outside).try_acquire();
     let work = async {
         let connected = match &permit {
-            Ok(_permit) => connect(&core, caller, ask).await,
+            Ok(_permit) => connect(&proxying, caller, ask).await,
             Err(_full) => Err("the node has too many connections from other nodes".to_owned()),
         };
         match connected {
@@ -47,28 +47,34 @@ pub(crate) async fn serve(
             Err(why) => drop(stream.send(Message::Refused(why).encode()).await),
         }
     };
-    core.tasks.token().run_until_cancelled(work).await;
+    proxying.tasks.token().run_until_cancelled(work).await;
 }
 
 /// Connects to a task of this node on behalf of node `caller`, which may be this node itself.
 ///
 /// # Errors
 /// The reason why there is no connection.
-pub(super) async fn connect(core: &Core, caller: NodeId, ask: Ask) -> Result<Connection, String> {
-    let mut views = core.consensus.views();
-    let permitted = views.wait_for(|view| permission::check(view, core.id, caller, ask).is_ok());
+pub(super) async fn connect(
+    proxying: &Proxying,
+    caller: NodeId,
+    ask: Ask,
+) -> Result<Connection, String> {
+    let mut views = proxying.consensus.views();
+    let permitted =
+        views.wait_for(|view| permission::check(view, proxying.id, caller, ask).is_ok());
     drop(timeout(CATCH_UP, permitted).await);
-    let view = core.consensus.view();
-    let address = permission::check(&view, core.id, caller, ask).map_err(|why| why.to_string())?;
-    let newest = core.board.get().and_then(|board| board.status(ask.task));
+    let view = proxying.consensus.view();
+    let address =
+        permission::check(&view, proxying.id, caller, ask).map_err(|why| why.to_string())?;
+    let newest = proxying.board.get().and_then(|board| board.status(ask.task));
     if !permission::is_welcome(&view, ask, newest.as_ref()) {
         return Err("the task is not ready".to_owned());
     }
     let task = view.tasks.get(&ask.task);
-    let runtime = task.and_then(|task| core.runtimes.find(task.template.runtime.runtime()));
+    let runtime = task.and_then(|task| proxying.runtimes.find(task.template.runtime.runtime()));
     let runtime = runtime.ok_or("this node cannot run the task")?;
     let connect = async {
-        let _permit = core.proxy.opening.acquire().await;
+        let _permit = proxying.proxy.opening.acquire().await;
         match runtime.has_interfaces() {
             true => runtime.connect_at(ask.task, SocketAddrV4::new(address, ask.port)).await,
             // The runtime only connects to sockets that the task itself has open.

@@ -10,14 +10,15 @@ use std::sync::Arc;
 
 use swarm_control::rootless;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_network::StandIn;
 
 use super::listeners::Listeners;
 use super::route::{Route, Target};
-use crate::core::Core;
 use crate::network;
+use crate::proxy::part::Proxying;
 
 /// What a stand-in has to provide.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,12 +33,12 @@ pub(super) fn wanted(view: &View, own: NodeId) -> BTreeMap<TaskId, Wanted> {
     let nodes = view.nodes.values().filter(|node| node.id != own && rootless::is_rootless(node));
     let tasks = nodes.flat_map(|node| view.tasks_on(node.id));
     let entry = |task: &Arc<Task>| {
-        let addresses: BTreeMap<_, _> = network::addresses(view, task).collect();
+        let addresses = network::addresses(view, task).into_map();
         let is_needed = task.holds_node() && rootless::is_proxied(view, task);
         let node = task.node.filter(|_| is_needed && !addresses.is_empty())?;
         Some((task.id, Wanted { node, addresses, ports: rootless::task_ports(view, task) }))
     };
-    tasks.filter_map(entry).collect()
+    tasks.filter_map(entry).into_map()
 }
 
 /// Whether [`wanted`] may differ between two views. Pure.
@@ -61,18 +62,18 @@ pub(super) struct StandIns {
 
 impl StandIns {
     /// Adapts the stand-ins to `view`. Returns whether the call has to be repeated even without a new view.
-    pub(super) async fn apply(&mut self, core: &Arc<Core>, view: &View) -> bool {
-        let wanted = wanted(view, core.id);
+    pub(super) async fn apply(&mut self, proxying: &Arc<Proxying>, view: &View) -> bool {
+        let wanted = wanted(view, proxying.id);
         self.open.retain(|task, _| wanted.contains_key(task));
         self.failed.retain(|task| wanted.contains_key(task));
         // The data plane has to create its network first.
-        if self.open.len() < wanted.len() && network::status(core).await.is_none() {
+        if self.open.len() < wanted.len() && network::status(proxying).await.is_none() {
             return true;
         }
         for (task, Wanted { node, addresses, ports }) in wanted {
             let inside: Vec<_> = addresses.keys().filter_map(|id| view.subnet(*id)).collect();
             if !self.open.contains_key(&task) {
-                self.attach(core, view, task, addresses).await;
+                self.attach(proxying, view, task, addresses).await;
             }
             let Some((stand_in, listeners)) = self.open.get_mut(&task) else { continue };
             let route = |port| {
@@ -84,21 +85,26 @@ impl StandIns {
                     Route { targets, inside: inside.clone(), ..Route::default() },
                 )
             };
-            listeners.set(core, ports.into_iter().map(route).collect(), |at| stand_in.listen(at));
+            listeners
+                .set(proxying, ports.into_iter().map(route).collect(), |at| stand_in.listen(at));
         }
         !self.failed.is_empty() || self.open.values().any(|(_, it)| !it.failed().is_empty())
     }
 
     async fn attach(
         &mut self,
-        core: &Core,
+        proxying: &Proxying,
         view: &View,
         task: TaskId,
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     ) {
         let subnets = addresses.keys().filter_map(|id| Some((*id, view.subnet(*id)?))).collect();
-        let namespace = swarm_network::interface(&core.id.to_string());
-        match core.work.run(move || StandIn::attach(&namespace, task, &addresses, &subnets)).await {
+        let namespace = swarm_network::interface(&proxying.id.to_string());
+        match proxying
+            .work
+            .run(move || StandIn::attach(&namespace, task, &addresses, &subnets))
+            .await
+        {
             Ok(stand_in) => {
                 self.failed.remove(&task);
                 self.open.insert(task, (stand_in, Listeners::default()));

@@ -8,9 +8,10 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use swarm_model::fuzz::Target;
 use swarm_model::id::TaskId;
-use swarm_net::frame;
+
+#[cfg(any(test, feature = "testing"))]
+use swarm_model::fuzz::Target;
 
 /// Maximum size of the data in one message. With the byte for its kind, a message then has at most 8 KiB. Such
 /// messages do not count against the receive budget that all streams of a node share, so a slow connection does
@@ -66,14 +67,16 @@ impl Message {
 }
 
 /// The hello, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const ASK: Target =
     Target::new("node.proxy-ask", swarm_net::fuzz::message::<Ask>, || {
         let ask =
             Ask { task: TaskId::from_raw(3), port: 8080, only_if_ready: true, is_outside: false };
-        vec![frame::encode(&ask).to_vec()]
+        vec![swarm_net::frame::encode(&ask).to_vec()]
     });
 
 /// The other messages, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const MESSAGE: Target = Target::new(
     "node.proxy-message",
     |bytes| {

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use crate::core::Core;
 use crate::recovery::loss::{self, Loss};
+use crate::recovery::part::Recovery;
 use crate::recovery::quarantine;
 
 /// Interval at which a node compares its replica with the other replicas while it takes part in consensus.
@@ -168,7 +169,7 @@ fn describe(peer: NodeId) -> String {
 /// majority.
 pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
     let text = describe(peer);
-    let changed = core.quarantine.send_if_modified(|said| {
+    let changed = core.standing.quarantine.send_if_modified(|said| {
         let changed = said.as_ref() != Some(&text);
         *said = Some(text.clone());
         changed
@@ -199,17 +200,17 @@ pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
 
 /// Compares this node's replica with the voters' replicas. A comparison runs when a new leader is elected, when
 /// records contradict each other, and at intervals. Runs until cancelled.
-pub(crate) async fn run(core: Arc<Core>) {
-    let cancel = core.tasks.token();
+pub(crate) async fn run(recovery: Arc<Recovery>) {
+    let cancel = recovery.tasks.token();
     loop {
         // Wait until the node takes part in consensus. No comparison is needed before then, because the node
         // already compares its log at startup.
-        let open = cancel.run_until_cancelled(core.consensus.gate().opened()).await;
+        let open = cancel.run_until_cancelled(recovery.consensus.gate().opened()).await;
         if open.is_none() {
             return;
         }
-        let Some(undecided) = cancel.run_until_cancelled(check(&core)).await else { return };
-        let changed = core.difference.send_if_modified(|said| {
+        let Some(undecided) = cancel.run_until_cancelled(check(&recovery)).await else { return };
+        let changed = recovery.difference.send_if_modified(|said| {
             let changed = *said != undecided;
             said.clone_from(&undecided);
             changed
@@ -218,7 +219,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             tracing::error!(reason, "replicas differ");
         }
         let pause = if undecided.is_some() { UNDECIDED } else { LOOK };
-        let next = occasion(&core, core.consensus.status(), pause);
+        let next = occasion(&recovery, recovery.consensus.status(), pause);
         if cancel.run_until_cancelled(next).await.is_none() {
             return;
         }

@@ -21,12 +21,14 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::ca::is_signed_by;
 use swarm_net::gossip::Liveness;
-use swarm_net::transport::{Foreign, Members};
+use swarm_net::transport::{Foreign, Members as _};
 use tokio::time::{Instant, timeout};
 
 use crate::config::{self, ConfigError};
 use crate::core::Core;
+use crate::membership::removal_notice::{is_own, is_quarantined};
 use crate::propose;
+use crate::recovery::part::Recovery;
 use crate::recovery::quarantine;
 
 /// The file with the epoch.
@@ -110,13 +112,13 @@ pub fn fence(dir: &Path) -> Result<Option<Fence>, ConfigError> {
 }
 
 /// Keeps the recorded epoch up to date, reacts to other epochs, and calls excluded nodes. Runs until cancelled.
-pub(crate) async fn run(core: Arc<Core>) {
-    let cancel = core.tasks.token();
+pub(crate) async fn run(recovery: Arc<Recovery>) {
+    let cancel = recovery.tasks.token();
     tokio::select! {
         () = cancel.cancelled() => {}
-        () = note(&core) => {}
-        () = heed(&core) => {}
-        () = announce_epoch(&core) => {}
+        () = note(&recovery) => {}
+        () = heed(&recovery) => {}
+        () = announce_epoch(&recovery) => {}
     }
 }
 
@@ -149,39 +151,39 @@ async fn note(core: &Core) {
     }
 }
 
-async fn heed(core: &Core) {
+async fn heed(recovery: &Recovery) {
     let started = Instant::now();
     let mut was_current = tokio::select! {
-        is_current = catch_up(core, started) => is_current,
-        () = core.members.until_met() => false,
+        is_current = catch_up(recovery, started) => is_current,
+        () = recovery.members.until_met() => false,
     };
     loop {
-        core.members.until_met().await;
-        let meetings = core.members.take_meetings();
-        core.epoch_unclear.send_replace(true);
-        let is_final = |met| matches!(verdict(core, met), Verdict::Adopt | Verdict::Fence);
+        recovery.members.until_met().await;
+        let meetings = recovery.members.take_meetings();
+        recovery.epoch_unclear.send_replace(true);
+        let is_final = |met| matches!(verdict(recovery, met), Verdict::Adopt | Verdict::Fence);
         if !was_current {
-            was_current = catch_up(core, Instant::now()).await;
+            was_current = catch_up(recovery, Instant::now()).await;
         } else if meetings.iter().any(is_final) {
             // The replica was up to date earlier, but the other epoch's founder may have been removed since. Catch
             // up again before an irreversible decision.
-            catch_up(core, started).await;
+            catch_up(recovery, started).await;
         }
         for met in meetings {
-            match verdict(core, &met) {
+            match verdict(recovery, &met) {
                 Verdict::Ignore => {}
                 Verdict::Rival => {
-                    if rival(core).is_none() {
-                        let rival = describe(core, &met);
+                    if rival(recovery).is_none() {
+                        let rival = describe(recovery, &met);
                         tracing::error!(peer = %met.node, epoch = %met.epoch, rival);
                     }
-                    core.rival.send_replace(Some((core.clock.now(), met)));
+                    recovery.standing.rival.send_replace(Some((recovery.clock.now(), met)));
                 }
-                Verdict::Adopt => return adopt(core, met).await,
-                Verdict::Fence => return shut_out(core, met).await,
+                Verdict::Adopt => return adopt(recovery, met).await,
+                Verdict::Fence => return shut_out(recovery, met).await,
             }
         }
-        core.epoch_unclear.send_replace(false);
+        recovery.epoch_unclear.send_replace(false);
     }
 }
 
@@ -241,23 +243,6 @@ fn usurper(view: &View, met: &Foreign) -> Option<NodeId> {
     (is_worker || view.removed_nodes.contains(&founder)).then_some(founder)
 }
 
-fn is_quarantined(core: &Core) -> bool {
-    core.quarantine.borrow().is_some()
-}
-
-/// Whether a reported removal of this node is final. The leader has reported that the node was removed in the
-/// epoch `told`. If the removal is not final, [`heed`] decides what the report means.
-pub(crate) fn dismisses(core: &Core, told: Epoch) -> bool {
-    is_own(core.members.epoch(), is_quarantined(core), told)
-}
-
-/// Whether `told`, the epoch of a reported removal, is this node's own epoch. A node in quarantine may come from
-/// an older epoch, so it might never have been a member of the epoch that it has recorded. For such a node, the
-/// recorded epoch counts only if it is the cluster's first epoch.
-fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
-    ours.unwrap_or_default() == told && (!quarantined || told == Epoch::FIRST)
-}
-
 /// The reaction to another epoch. Reports from workers are ignored: otherwise a single worker could shut down the
 /// cluster. `usurped` means that the epoch's founder is not a manager of this cluster.
 fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -> Verdict {
@@ -284,7 +269,7 @@ fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -
 /// regularly, so a long silence means that the rival is gone. A replica that was outdated at the contact may have
 /// learned since that the rival's CA was replaced.
 pub(crate) fn rival(core: &Core) -> Option<String> {
-    let (at, met) = core.rival.borrow().clone()?;
+    let (at, met) = core.standing.rival.borrow().clone()?;
     let is_recent = core.clock.now().since(at) < RIVAL_GONE;
     (is_recent && !has_retired_ca(&core.consensus.view(), &met)).then(|| describe(core, &met))
 }
@@ -357,7 +342,7 @@ async fn adopt(core: &Core, met: Foreign) {
         // epoch again.
         tracing::error!(%error, "cannot record the newer epoch");
     }
-    core.restart.cancel();
+    core.standing.restart.cancel();
 }
 
 async fn shut_out(core: &Core, met: Foreign) {
@@ -369,7 +354,7 @@ async fn shut_out(core: &Core, met: Foreign) {
     if let Err(error) = core.work.run(move || config::save(&path, &fence)).await {
         tracing::error!(%error, "cannot record the fence");
     }
-    core.restart.cancel();
+    core.standing.restart.cancel();
 }
 
 /// Tells excluded nodes about the epoch while this node leads. If they were not told, they could continue together
@@ -393,6 +378,7 @@ async fn announce_epoch(core: &Core) {
     }
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
 

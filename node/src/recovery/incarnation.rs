@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use crate::config::Peers;
 use crate::core::Core;
 use crate::recovery::divergence::{self, Comparison, Verdict};
+use crate::recovery::part::Recovery;
 use crate::recovery::stale_incarnation::{Doubts, History};
 use crate::recovery::{quarantine, start_count};
 
@@ -274,9 +275,9 @@ fn contradiction(me: Incarnation, status: &Status, answer: IncarnationAnswer) ->
 }
 
 /// The newest incarnation of `node` that this node knows, not counting the incarnation `but`.
-pub(crate) fn known(core: &Core, node: NodeId, but: Incarnation) -> Option<Incarnation> {
-    let reported = core.peer_incarnations.newest(node);
-    let recorded = core.consensus.view().nodes.get(&node).map(|node| node.status.incarnation);
+pub(crate) fn known(recovery: &Recovery, node: NodeId, but: Incarnation) -> Option<Incarnation> {
+    let reported = recovery.peer_incarnations.newest(node);
+    let recorded = recovery.consensus.view().nodes.get(&node).map(|node| node.status.incarnation);
     let lives = [reported, recorded].into_iter().flatten();
     let counted = lives.filter(|life| *life != but && start_count::counted(life.boot()).is_some());
     counted.max_by_key(|life| life.boot())
@@ -286,19 +287,19 @@ pub(crate) fn known(core: &Core, node: NodeId, but: Incarnation) -> Option<Incar
 ///
 /// # Errors
 /// When the request is invalid.
-pub(crate) fn serve(core: &Core, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
+pub(crate) fn serve(recovery: &Recovery, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
     let query: IncarnationQuery = frame::decode(body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
     let (node, life) = (from.node_id, query.incarnation);
-    let returning = core.peer_incarnations.returning(node);
+    let returning = recovery.peer_incarnations.returning(node);
     let answer = IncarnationAnswer {
-        life: known(core, node, life),
-        had: had(core, node),
+        life: known(recovery, node, life),
+        had: had(recovery, node),
         successor_waits: returning.is_some_and(|other| is_later(other, life.boot())),
     };
     // Record only members, so that `peer_incarnations` cannot have more entries than the cluster has nodes.
-    if core.consensus.view().nodes.contains_key(&node) {
-        core.peer_incarnations.note(node, life);
+    if recovery.consensus.view().nodes.contains_key(&node) {
+        recovery.peer_incarnations.note(node, life);
     }
     Ok(frame::encode(&answer))
 }
@@ -328,7 +329,7 @@ pub(crate) async fn renumber(core: Arc<Core>, recorded: u64) {
     );
     if is_alone(core.id, &core.consensus.status_now()) {
         tracing::warn!(reason, "starting again with a higher number");
-        core.restart.cancel();
+        core.standing.restart.cancel();
     } else {
         quarantine::enter(&core, &reason).await;
     }
@@ -427,6 +428,7 @@ fn is_later(life: Incarnation, mine: u64) -> bool {
     start_count::counted(life.boot()).is_some_and(|boot| boot > mine)
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;

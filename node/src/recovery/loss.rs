@@ -66,6 +66,7 @@ pub(crate) fn note(dir: &Path, loss: &Loss) -> Result<(), ConfigError> {
     config::save(&dir.join(LOSS_FILE), loss)
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
 

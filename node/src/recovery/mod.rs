@@ -5,6 +5,7 @@ pub mod epoch;
 pub(crate) mod incarnation;
 pub(crate) mod isolation;
 pub mod loss;
+pub(crate) mod part;
 pub(crate) mod peer_incarnations;
 pub mod quarantine;
 pub(crate) mod readmission;

@@ -201,7 +201,7 @@ async fn stop(core: &Core, reason: &str, step: Step) {
         // next start detects the same problem again.
         tracing::error!(%error, "cannot record the quarantine");
     }
-    core.restart.cancel();
+    core.standing.restart.cancel();
 }
 
 /// The quarantine of `dir`, if any. Blocks on the disk.
@@ -298,6 +298,7 @@ fn replace(dir: &Path, home: &dyn Home) -> Result<(), OpenError> {
     Ok(())
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_model::meta::{Revision, Term};

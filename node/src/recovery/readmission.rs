@@ -24,9 +24,10 @@ use tokio::sync::oneshot;
 
 use crate::config::Peers;
 use crate::core::Core;
-use crate::leader::leadership::ReadmissionRequest;
-use crate::recovery::quarantine::Quarantine;
-use crate::recovery::{incarnation, quarantine, start_count};
+use crate::leadership::ReadmissionRequest;
+use crate::recovery::part::Recovery;
+use crate::recovery::quarantine::{self, Quarantine};
+use crate::recovery::{incarnation, start_count};
 
 /// Time limit for one request for readmission. It is long because the leader changes the consensus group twice per
 /// request.
@@ -88,7 +89,7 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
     if let Some(grounds) = grounds {
         let why =
             format!("it is catching up, and will vote again when it has record {}", grounds.record);
-        core.quarantine.send_replace(Some(why));
+        core.standing.quarantine.send_replace(Some(why));
         core.consensus.catch_up(grounds).await.map_err(|error| error.to_string())?;
         tracing::warn!(record = grounds.record.0, "this node has recovered all its records");
     }
@@ -98,7 +99,7 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
     let lifted = core.work.run(move || quarantine::lift(&dir)).await;
     lifted.map_err(|error| error.to_string())?;
     core.gossip.retract(StatusKey::Quarantine);
-    core.quarantine.send_replace(None);
+    core.standing.quarantine.send_replace(None);
     core.consensus.gate().open();
     Ok(())
 }
@@ -166,7 +167,7 @@ fn whom_to_ask(core: &Core, peers: &Peers) -> BTreeSet<NodeId> {
 /// Reports why this node is still in quarantine.
 fn tell(core: &Core, reason: &str, why: &str) {
     let text = format!("{reason}; {why}");
-    let changed = core.quarantine.send_if_modified(|said| {
+    let changed = core.standing.quarantine.send_if_modified(|said| {
         let changed = said.as_ref() != Some(&text);
         *said = Some(text);
         changed
@@ -209,7 +210,7 @@ async fn accept(
         let passed = core.work.run(move || start_count::pass(&dir, boot)).await;
         passed.map_err(|error| error.to_string())?;
         if emptied {
-            core.restart.cancel();
+            core.standing.restart.cancel();
         } else {
             quarantine::enter(core, "the data directory is an old copy").await;
         }
@@ -239,25 +240,29 @@ async fn accept(
 /// # Errors
 /// When this node does not lead, the caller is not a member, or the other voters have no majority without the
 /// caller. If another node is known to lead, the refusal's detail names that node.
-pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve(
+    recovery: Arc<Recovery>,
+    from: Peer,
+    body: Bytes,
+) -> Result<Bytes, Refusal> {
     let ask: Ask = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
     let node = from.node_id;
     // Record only members, so that `peer_incarnations` cannot have more entries than the cluster has nodes.
-    if core.consensus.view().nodes.contains_key(&node) {
-        core.peer_incarnations.note_returning(node, ask.incarnation);
+    if recovery.consensus.view().nodes.contains_key(&node) {
+        recovery.peer_incarnations.note_returning(node, ask.incarnation);
     }
-    let Some(leadership) = core.leadership.borrow().clone() else {
-        return Err(elsewhere(&core, node));
+    let Some(leadership) = recovery.leadership.borrow().clone() else {
+        return Err(elsewhere(&recovery, node));
     };
-    if !core.consensus.view().nodes.contains_key(&node) {
+    if !recovery.consensus.view().nodes.contains_key(&node) {
         let message = format!(
             "node {node} is no longer a member of the cluster, or was left out when the cluster was recovered: \
              export its volumes, run `swarm leave --force` on that node, which deletes them, then join again"
         );
         return Err(Refusal::new(RefusalCode::NotAllowed, message));
     }
-    let known = incarnation::known(&core, node, ask.incarnation).map_or(0, Incarnation::boot);
+    let known = incarnation::known(&recovery, node, ask.incarnation).map_or(0, Incarnation::boot);
     tracing::warn!(peer = %node, reason = ask.reason, "a node lost its replica and gets a new one");
     let (answer, answered) = oneshot::channel();
     let busy =
@@ -268,7 +273,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
         .map_err(|_full| busy())?;
     match answered.await {
         Ok(Ok(grounds)) => Ok(frame::encode(&Grant { grounds, boot: known })),
-        Ok(Err(Error::NotLeader { .. })) | Err(_) => Err(elsewhere(&core, node)),
+        Ok(Err(Error::NotLeader { .. })) | Err(_) => Err(elsewhere(&recovery, node)),
         Ok(Err(Error::NoQuorum { .. })) => Err(Refusal::new(
             RefusalCode::Unavailable,
             "the other voters have no majority without this node: bring another voter back, or run `swarm \
@@ -298,6 +303,7 @@ fn elsewhere(core: &Core, asker: NodeId) -> Refusal {
     }
 }
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_model::meta::{Revision, Term};

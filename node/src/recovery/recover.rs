@@ -22,7 +22,7 @@ use swarm_raft::{Replica, Tables, found};
 use swarm_state::store::{self, Store};
 
 use crate::config::{ConfigError, NodeConfig};
-use crate::membership::keys::{KeyError, KeyRing};
+use crate::keys::{KeyError, KeyRing};
 use crate::recovery::request::RecoveryRequest;
 use crate::recovery::{epoch, quarantine};
 

@@ -16,8 +16,9 @@ use swarm_net::gossip::{Liveness, StatusKey};
 
 use crate::backup::{self, Facts};
 use crate::core::Core;
+use crate::keys::NO_KEY;
 use crate::membership::authority;
-use crate::membership::keys::NO_KEY;
+use crate::recovery::part::Recovery;
 use crate::recovery::quarantine;
 use crate::recovery::recover::Survivor;
 use crate::recovery::request::RecoveryRequest;
@@ -33,7 +34,7 @@ fn unfit(reason: impl Into<String>) -> ProposeError {
 /// trusted. This function reads the quarantine marker on disk. It ignores the quarantine reason that the node
 /// publishes in gossip, because a healthy node also publishes a reason while it waits for a lost majority.
 async fn fit(core: &Core) -> Result<(), ProposeError> {
-    if let Some(reason) = &core.fence {
+    if let Some(reason) = &core.standing.fence {
         return Err(unfit(reason));
     }
     let dir = core.data_dir.clone();
@@ -85,12 +86,13 @@ fn able(me: NodeId, voters: &BTreeSet<NodeId>, heard: &BTreeSet<NodeId>) -> usiz
 
 /// Restarts the node as the only voter. `lost` are the members to remove, as listed in the report that the user
 /// saw.
-pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), ProposeError> {
-    let now: BTreeSet<_> = report(core).await?.lost.iter().map(|member| member.node_id).collect();
-    let mut heard = heard(core);
-    heard.retain(|id| !core.gossip.status(*id).contains_key(&StatusKey::Quarantine));
-    let voters = core.consensus.status_now().voters;
-    let able = able(core.id, &voters, &heard);
+pub(crate) async fn order(recovery: &Recovery, lost: BTreeSet<NodeId>) -> Result<(), ProposeError> {
+    let now: BTreeSet<_> =
+        report(recovery).await?.lost.iter().map(|member| member.node_id).collect();
+    let mut heard = heard(recovery);
+    heard.retain(|id| !recovery.gossip.status(*id).contains_key(&StatusKey::Quarantine));
+    let voters = recovery.consensus.status_now().voters;
+    let able = able(recovery.id, &voters, &heard);
     if able > voters.len() / 2 {
         let reason = format!(
             "{able} of {} voters are reachable, which is a majority: wait until they elect a leader. If they \
@@ -104,11 +106,11 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
         let reason = "the reachable managers have changed since the report: check the new report, then decide";
         return Err(ProposeError::Unavailable { reason: reason.to_owned() });
     }
-    let draw = u64::try_from(core.draw() >> 64).unwrap_or_default();
-    let order = RecoveryRequest { lost, at: core.clock.now(), draw };
-    *core.order.lock().unwrap_or_else(PoisonError::into_inner) = Some(order);
-    let restart = core.restart.clone();
-    core.tasks.spawn("recovery", async move {
+    let draw = u64::try_from(recovery.draw() >> 64).unwrap_or_default();
+    let order = RecoveryRequest { lost, at: recovery.clock.now(), draw };
+    *recovery.order.lock().unwrap_or_else(PoisonError::into_inner) = Some(order);
+    let restart = recovery.standing.restart.clone();
+    recovery.tasks.spawn("recovery", async move {
         tokio::time::sleep(ANSWER_TIME).await;
         restart.cancel();
     });

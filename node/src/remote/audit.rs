@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_gate::audit::{ACTIONS, AuditEntry, AuditQuery, BATCH, ENTRIES_MAX, OVERFLOW, REFUSALS};
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 
 use crate::core::Core;
@@ -47,7 +48,7 @@ async fn look(core: &Core, query: AuditQuery) -> std::io::Result<Vec<AuditEntry>
             found.splice(..0, OVERFLOW.search(&dir, &query)?);
             found.splice(..0, ACTIONS.search(&dir, &query)?);
         }
-        found.sort_by_key(|it| it.time);
+        found.order_by_key(|it| it.time);
         Ok(found.split_off(found.len().saturating_sub(ENTRIES_MAX)))
     };
     core.work.run(search).await

@@ -19,6 +19,7 @@ use crate::config::NodeConfig;
 use crate::core::Core;
 use crate::doctor::{self, Inputs, peer_clocks};
 use crate::recovery::epoch;
+use crate::worker::Worker;
 
 /// Deadline of a call to another node.
 const DEADLINE: Duration = Duration::from_secs(15);
@@ -29,24 +30,28 @@ const SILENCE: Duration = Duration::from_secs(5);
 
 /// Asks `node`, which may be this node.
 pub(crate) async fn ask(
-    core: &Arc<Core>,
+    worker: &Arc<Worker>,
     node: NodeId,
     question: Question,
 ) -> Result<Checkup, String> {
-    if node == core.id {
-        return measure(core, question).await;
+    if node == worker.id {
+        return measure(worker, question).await;
     }
-    if !core.heard().contains(&node) {
+    if !worker.heard().contains(&node) {
         return Err("it does not answer".to_owned());
     }
     let body = serde_json::to_vec(&question).map_err(|error| error.to_string())?;
-    let answer = core.transport.call(node, Method::Checkup, body.into(), DEADLINE).await;
+    let answer = worker.transport.call(node, Method::Checkup, body.into(), DEADLINE).await;
     let answer = answer.map_err(|error| super::reason(error).to_string())?;
     serde_json::from_slice(&answer).map_err(|error| error.to_string())
 }
 
 /// Answers [`Method::Checkup`].
-pub(crate) async fn serve(core: &Arc<Core>, caller: Role, body: &[u8]) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve(
+    worker: &Arc<Worker>,
+    caller: Role,
+    body: &[u8],
+) -> Result<Bytes, Refusal> {
     let question = serde_json::from_slice(body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
     if matches!(question, Question::Probe(_)) && caller != Role::Manager {
@@ -55,12 +60,12 @@ pub(crate) async fn serve(core: &Arc<Core>, caller: Role, body: &[u8]) -> Result
             "only managers may probe a LAN".to_owned(),
         ));
     }
-    let found = measure(core, question).await;
+    let found = measure(worker, question).await;
     let text = found.and_then(|it| serde_json::to_vec(&it).map_err(|error| error.to_string()));
     text.map(Bytes::from).map_err(|why| Refusal::new(RefusalCode::Unavailable, why))
 }
 
-async fn measure(core: &Arc<Core>, question: Question) -> Result<Checkup, String> {
+async fn measure(worker: &Arc<Worker>, question: Question) -> Result<Checkup, String> {
     static LATEST: Mutex<Option<(Instant, Vec<Finding>)>> = Mutex::const_new(None);
     let mut found = Checkup::default();
     match question {
@@ -68,13 +73,13 @@ async fn measure(core: &Arc<Core>, question: Question) -> Result<Checkup, String
             let mut latest = LATEST.lock().await;
             let fresh = match latest.take().filter(|it| it.0.elapsed() < FRESH) {
                 Some(known) => known,
-                None => (Instant::now(), findings(core).await),
+                None => (Instant::now(), findings(worker).await),
             };
             found.findings.clone_from(&latest.insert(fresh).1);
         }
         Question::Paths => {
-            found.paths = crate::network::paths(core).await?;
-            let detour = |node: &NodeId| match core.transport.path(*node)? {
+            found.paths = crate::network::paths(worker).await?;
+            let detour = |node: &NodeId| match worker.transport.path(*node)? {
                 Path::Direct(_) => None,
                 Path::Tcp => Some((*node, None)),
                 Path::Relay(relay) => Some((*node, Some(relay))),
@@ -82,7 +87,7 @@ async fn measure(core: &Arc<Core>, question: Question) -> Result<Checkup, String
             found.detours = found.paths.keys().filter_map(detour).collect();
         }
         Question::Addresses => {
-            found.addresses = crate::network::status(core).await.unwrap_or_default().floating
+            found.addresses = crate::network::status(worker).await.unwrap_or_default().floating
         }
         Question::Probe(_) if !rustix::process::geteuid().is_root() => {}
         Question::Probe(range) => {
@@ -93,17 +98,17 @@ async fn measure(core: &Arc<Core>, question: Question) -> Result<Checkup, String
                 let _turn = turn;
                 swarm_network::floating::probe(&all)
             };
-            found.addresses = core.work.run(probe).await.map_err(|error| error.to_string())?;
+            found.addresses = worker.work.run(probe).await.map_err(|error| error.to_string())?;
         }
-        Question::Volumes(ids) => found.volumes = sizes(core, ids).await,
+        Question::Volumes(ids) => found.volumes = sizes(worker, ids).await,
     }
     Ok(found)
 }
 
-async fn sizes(core: &Core, ids: Vec<ObjectId>) -> Vec<(ObjectId, u64)> {
+async fn sizes(worker: &Worker, ids: Vec<ObjectId>) -> Vec<(ObjectId, u64)> {
     /// Each size, with the end of its validity.
     static KNOWN: Mutex<BTreeMap<ObjectId, (u64, Instant)>> = Mutex::const_new(BTreeMap::new());
-    let (mut known, volumes) = (KNOWN.lock().await, core.volumes.clone());
+    let (mut known, volumes) = (KNOWN.lock().await, worker.volumes.clone());
     let walk = move || {
         known.retain(|_, it| Instant::now() < it.1);
         let wanted = volumes.directories().into_iter().filter(|it| ids.contains(&it.0));
@@ -117,7 +122,7 @@ async fn sizes(core: &Core, ids: Vec<ObjectId>) -> Vec<(ObjectId, u64)> {
             })
             .collect()
     };
-    core.work.run(walk).await
+    worker.work.run(walk).await
 }
 
 /// Runs the checks of `swarm doctor` on this machine. They write a file, so they run one at a time.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use swarm_gate::remote::top::{Busy, TaskTop};
+use swarm_model::ordering::OrderBy as _;
 use swarm_runtime::ProcessSample;
 
 /// Maximum number of processes per task.
@@ -30,12 +31,12 @@ pub(super) fn busy(process: ProcessSample, earlier: &[ProcessSample], window: Du
 /// share goes to the other tasks. The busiest and largest processes of each task are kept.
 pub(super) fn shorten(all: &mut [TaskTop]) {
     let mut by_need: Vec<&mut TaskTop> = all.iter_mut().collect();
-    by_need.sort_by_key(|top| top.processes.iter().map(weight).sum::<usize>());
+    by_need.order_by_key(|top| top.processes.iter().map(weight).sum::<usize>());
     let (mut left, mut open) = (ANSWER_MAX, by_need.len());
     for top in by_need {
         let share = left / open;
         top.processes
-            .sort_by_key(|it| (Reverse((it.cpu_milli, it.process.memory)), it.process.pid));
+            .order_by_key(|it| (Reverse((it.cpu_milli, it.process.memory)), it.process.pid));
         let mut taken = 0;
         let fits = |busy: &&Busy| {
             taken += weight(busy);
@@ -47,7 +48,7 @@ pub(super) fn shorten(all: &mut [TaskTop]) {
             top.error = Some(format!("{more} more processes are not shown"));
         }
         top.processes.truncate(count);
-        top.processes.sort_by_key(|it| it.process.pid);
+        top.processes.order_by_key(|it| it.process.pid);
         left -= top.processes.iter().map(weight).sum::<usize>();
         open -= 1;
     }

@@ -14,10 +14,15 @@ use swarm_runtime::{Entrance, TaskRuntime};
 
 use super::exec;
 use super::runtime::of_its_runtime;
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
-pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+pub(super) async fn serve(
+    worker: Arc<Worker>,
+    silence: Duration,
+    hello: Bytes,
+    stream: MessageStream,
+) {
     let Ok(EnterAsk { task, entrance }) = frame::decode(&hello) else { return };
     let name = match &entrance {
         Entrance::Console => None,
@@ -30,14 +35,15 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
             runtime.enter(run, Entrance::Console)
         }
     };
-    let session = match super::runtime::container_of(&core, task, name) {
-        Ok(run) => of_its_runtime(&core, task, |it| enter(it, run)).await,
+    let session = match super::runtime::container_of(&worker, task, name) {
+        Ok(run) => of_its_runtime(&worker, task, |it| enter(it, run)).await,
         Err(failure) => Err(failure),
     };
-    exec::answer(&core, silence, session, stream).await;
+    exec::answer(&worker, silence, session, stream).await;
 }
 
 /// The fuzz target for the request.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_model::id::TaskId;

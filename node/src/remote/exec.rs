@@ -15,28 +15,34 @@ use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
 
 use super::runtime::of_its_runtime;
 use crate::core::Core;
+use crate::worker::Worker;
 
 /// Serves a request from another node. The caller counts as gone if it sends nothing for the duration `silence`.
-pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+pub(super) async fn serve(
+    worker: Arc<Worker>,
+    silence: Duration,
+    hello: Bytes,
+    stream: MessageStream,
+) {
     let Ok(ExecAsk { task, request }) = frame::decode(&hello) else { return };
-    carry(core, silence, task, request, stream).await;
+    carry(worker, silence, task, request, stream).await;
 }
 
 /// Runs the program in the task until the program exits or the request ends.
 pub(super) async fn carry(
-    core: Arc<Core>,
+    worker: Arc<Worker>,
     silence: Duration,
     task: TaskId,
     request: ExecRequest,
     stream: MessageStream,
 ) {
-    let session = match super::runtime::container_of(&core, task, None) {
+    let session = match super::runtime::container_of(&worker, task, None) {
         Ok(run) => {
-            of_its_runtime(&core, task, |it| it.exec(run.unwrap_or(task), request.clone())).await
+            of_its_runtime(&worker, task, |it| it.exec(run.unwrap_or(task), request.clone())).await
         }
         Err(failure) => Err(failure),
     };
-    answer(&core, silence, session, stream).await;
+    answer(&worker, silence, session, stream).await;
 }
 
 /// Connects the caller's `stream` to `session`, which carries the input and output of the started program. If the
@@ -118,6 +124,7 @@ async fn tell(mut from: ExecOutput, mut to: MessageSender) {
 }
 
 /// The request, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;

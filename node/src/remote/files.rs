@@ -7,25 +7,31 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarm_gate::remote::request::FilesAsk;
-use swarm_model::id::TaskId;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
 use swarm_runtime::ExecRequest;
-use swarm_runtime::archive::Transfer;
 
 use super::exec;
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Serves a request from another node. `silence` is how long the caller may send nothing before it counts as gone.
-pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+pub(super) async fn serve(
+    worker: Arc<Worker>,
+    silence: Duration,
+    hello: Bytes,
+    stream: MessageStream,
+) {
     let Ok(FilesAsk { task, transfer }) = frame::decode(&hello) else { return };
-    exec::carry(core, silence, task, ExecRequest::copy(transfer), stream).await;
+    exec::carry(worker, silence, task, ExecRequest::copy(transfer), stream).await;
 }
 
 /// The fuzz target for the decoder of the request.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
+    use swarm_model::id::TaskId;
     use swarm_net::fuzz::message;
+    use swarm_runtime::archive::Transfer;
 
     use super::*;
     use swarm_runtime::archive::Naming;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use swarm_gate::remote::request::ForwardAsk;
-use swarm_model::id::TaskId;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
@@ -15,18 +14,18 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_util::sync::CancellationToken;
 
 use super::runtime::of_its_runtime;
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Connects to the task and forwards data. The first message to the caller is a ping if the task has accepted the
 /// connection, and the error otherwise.
 ///
 /// Unlike `exec`, forwarding has no timeout for a silent caller, because an abandoned connection does no harm. The
 /// forwarded connection lasts as long as the mesh connection, and survives a caller that stalls for some seconds.
-pub(super) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
+pub(super) async fn serve(worker: Arc<Worker>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
     let ForwardAsk { task, port } = ask;
-    let connection = match of_its_runtime(&core, task, |it| it.connect(task, port)).await {
+    let connection = match of_its_runtime(&worker, task, |it| it.connect(task, port)).await {
         Ok(connection) => connection,
         Err(failure) => {
             return end(sender, Ended { code: 1, message: failure.to_line() }).await;
@@ -37,7 +36,7 @@ pub(super) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) 
     }
     let (reading, writing) = connection.into_split();
     let input_over = CancellationToken::new();
-    let stop = core.tasks.token();
+    let stop = worker.tasks.token();
     let unread = sender.closed();
     tokio::select! {
         () = tell(reading, sender, &input_over) => {}
@@ -95,8 +94,10 @@ async fn tell(mut from: OwnedReadHalf, mut to: MessageSender, input_over: &Cance
 }
 
 /// The request, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
+    use swarm_model::id::TaskId;
     use swarm_net::fuzz::message;
 
     use super::*;

@@ -18,6 +18,7 @@ use swarm_runtime::logs::LogQuery;
 use super::local_logs::local_logs;
 use super::log_search;
 use crate::core::Core;
+use crate::worker::Worker;
 
 /// Time limit for the other node to start answering.
 const OPEN_DEADLINE: Duration = Duration::from_secs(2);
@@ -53,22 +54,22 @@ pub(crate) fn fetch(
 
 /// Lines of `tasks` on `node` that contain `text`. A node of an older version sends all its lines.
 pub(crate) fn search(
-    core: Arc<Core>,
+    worker: Arc<Worker>,
     node: NodeId,
     tasks: Vec<TaskId>,
     query: LogQuery,
     text: String,
 ) -> log_search::Lines {
-    let now = core.clock.now();
-    if node == core.id {
-        return log_search::matching(|query| own(&core, &tasks, query), query, &text, now);
+    let now = worker.clock.now();
+    if node == worker.id {
+        return log_search::matching(|query| own(&worker, &tasks, query), query, &text, now);
     }
     let lines = async move {
         let hello = frame::encode(&(Ask { tasks: tasks.clone(), query }, &text));
-        match core.transport.open(node, Method::LogSearch, hello, OPEN_DEADLINE).await {
+        match worker.transport.open(node, Method::LogSearch, hello, OPEN_DEADLINE).await {
             Ok(stream) => receive(stream),
             Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::UnknownMethod => {
-                let read = |query| fetch(core.transport.clone(), node, tasks.clone(), query);
+                let read = |query| fetch(worker.transport.clone(), node, tasks.clone(), query);
                 log_search::matching(read, query, &text, now)
             }
             Err(error) => failed(reason(error)),
@@ -79,14 +80,14 @@ pub(crate) fn search(
 
 /// Lines of `tasks` on this node.
 pub(crate) fn own(
-    core: &Core,
+    worker: &Worker,
     tasks: &[TaskId],
     query: LogQuery,
 ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
-    let (board, now) = (core.board.get().cloned(), core.clock.now());
+    let (board, now) = (worker.board.get().cloned(), worker.clock.now());
     local_logs(tasks, |task| {
-        super::pod_logs::lines(core, task, query)
-            .unwrap_or_else(|| output::lines(&core.logs, board.clone(), task, (query, now)))
+        super::pod_logs::lines(worker, task, query)
+            .unwrap_or_else(|| output::lines(&worker.logs, board.clone(), task, (query, now)))
     })
 }
 
@@ -128,15 +129,15 @@ fn receive(stream: MessageStream) -> BoxStream<'static, Result<TaskLine, LogsErr
 }
 
 /// Serves another node's request until that node disconnects.
-pub(crate) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
+pub(crate) async fn serve(worker: Arc<Worker>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<Ask>(&hello) else { return };
-    send_all(&core, own(&core, &ask.tasks, ask.query), stream).await;
+    send_all(&worker, own(&worker, &ask.tasks, ask.query), stream).await;
 }
 
 /// Answers [`Method::LogSearch`].
-pub(crate) async fn serve_search(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
+pub(crate) async fn serve_search(worker: Arc<Worker>, hello: Bytes, stream: MessageStream) {
     let Ok((ask, text)) = frame::decode::<(Ask, String)>(&hello) else { return };
-    send_all(&core, search(core.clone(), core.id, ask.tasks, ask.query, text), stream).await;
+    send_all(&worker, search(worker.clone(), worker.id, ask.tasks, ask.query, text), stream).await;
 }
 
 async fn send_all(core: &Core, lines: log_search::Lines, stream: MessageStream) {

@@ -13,6 +13,7 @@ pub mod forward;
 pub mod local_logs;
 mod log_search;
 pub(crate) mod logs;
+pub(crate) mod part;
 mod pod_logs;
 mod runtime;
 pub mod top;
@@ -31,6 +32,7 @@ use swarm_net::transport::{CallError, MessageStream};
 
 use crate::core::Core;
 use crate::data::volume_backup::server as backups;
+use crate::remote::part::Sessions;
 
 /// Time limit for the other node to start answering.
 const OPEN_DEADLINE: Duration = Duration::from_secs(5);
@@ -47,21 +49,21 @@ const LOCAL_SILENCE: Duration = Duration::from_secs(3600);
 
 /// Opens a request to `node`, which may be this node. The returned stream carries chunks.
 pub(crate) async fn open(
-    core: &Arc<Core>,
+    sessions: &Arc<Sessions>,
     node: NodeId,
     mut ask: Reach,
 ) -> Result<MessageStream, ReachError> {
     if let Reach::Backup(ask) = &mut ask {
-        Box::pin(backups::lend_keys(core, node, ask)).await;
+        Box::pin(backups::lend_keys(sessions, node, ask)).await;
     }
     let (method, hello) = ask.to_hello();
-    if node == core.id {
+    if node == sessions.id {
         let (ours, theirs) = MessageStream::pair(LOCAL_MESSAGES);
-        let serving = serve(core.clone(), None, method, hello, theirs);
-        core.tasks.spawn("own reach", serving);
+        let serving = serve(sessions.clone(), None, method, hello, theirs);
+        sessions.tasks.spawn("own reach", serving);
         return Ok(ours);
     }
-    core.transport.open(node, method, hello, OPEN_DEADLINE).await.map_err(reason)
+    sessions.transport.open(node, method, hello, OPEN_DEADLINE).await.map_err(reason)
 }
 
 pub(crate) fn reason(error: CallError) -> ReachError {
@@ -87,21 +89,21 @@ pub(crate) fn reason(error: CallError) -> ReachError {
 
 /// Serves a request from the node `from`; `None` means this node itself.
 pub(crate) async fn serve(
-    core: Arc<Core>,
+    sessions: Arc<Sessions>,
     from: Option<NodeId>,
     method: Method,
     hello: Bytes,
     stream: MessageStream,
 ) {
-    let silence = patience(&core, from);
+    let silence = patience(&sessions, from);
     match method {
-        Method::Exec => exec::serve(core, silence, hello, stream).await,
-        Method::Enter => enter::serve(core, silence, hello, stream).await,
-        Method::Files => files::serve(core, silence, hello, stream).await,
-        Method::Forward => forward::serve(core, hello, stream).await,
-        Method::Volume => volumes::serve(core, silence, hello, stream).await,
-        Method::Backup => Box::pin(backups::serve(core, hello, stream)).await,
-        Method::Upgrade => upgrade::serve(core, silence, hello, stream).await,
+        Method::Exec => exec::serve(Arc::clone(&sessions), silence, hello, stream).await,
+        Method::Enter => enter::serve(Arc::clone(&sessions), silence, hello, stream).await,
+        Method::Files => files::serve(Arc::clone(&sessions), silence, hello, stream).await,
+        Method::Forward => forward::serve(Arc::clone(&sessions), hello, stream).await,
+        Method::Volume => volumes::serve(Arc::clone(&sessions), silence, hello, stream).await,
+        Method::Backup => Box::pin(backups::serve(Arc::clone(&sessions), hello, stream)).await,
+        Method::Upgrade => upgrade::serve(sessions, silence, hello, stream).await,
         other => tracing::warn!(method = ?other, "this method does not access a task"),
     }
 }

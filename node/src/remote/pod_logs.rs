@@ -13,7 +13,7 @@ use swarm_model::view::View;
 use swarm_runtime::logs::{Error, LogLine, LogQuery, LogStore, merge_by_time};
 use tokio::sync::watch;
 
-use crate::core::Core;
+use crate::worker::Worker;
 
 type Lines = BoxStream<'static, Result<LogLine, Error>>;
 
@@ -22,20 +22,20 @@ const PAUSE: Duration = Duration::from_millis(150);
 
 /// The lines of a pod; `None` for other tasks. Unless the query names a container, the lines of all containers but
 /// the first begin with the container's name.
-pub(super) fn lines(core: &Core, task: TaskId, query: LogQuery) -> Option<Lines> {
+pub(super) fn lines(worker: &Worker, task: TaskId, query: LogQuery) -> Option<Lines> {
     if let Some(position) = query.container {
-        return Some(core.logs.query(task.container(position), query));
+        return Some(worker.logs.query(task.container(position), query));
     }
     let known =
-        core.consensus.view().tasks.get(&task).filter(|it| it.template.pod().is_some())?.clone();
+        worker.consensus.view().tasks.get(&task).filter(|it| it.template.pod().is_some())?.clone();
     let guests = known.amendment.iter().flat_map(|it| it.guests.clone());
     let containers = (0..CONTAINERS_MAX).zip(known.template.containers().into_iter().chain(guests));
     let lanes = containers.map(|(position, container)| {
         let (store, board, views) =
-            (core.logs.clone(), core.board.get().cloned(), core.consensus.views());
+            (worker.logs.clone(), worker.board.get().cloned(), worker.consensus.views());
         let lines = match query.follow {
             true => Follower { store, board, views, task, position, query, run: None }
-                .lines(core.clock.now()),
+                .lines(worker.clock.now()),
             false => store.query(task.container(position), query),
         };
         let mark = if position == 0 { String::new() } else { format!("[{}] ", container.name) };

@@ -4,15 +4,15 @@ use futures::future::BoxFuture;
 use swarm_model::id::TaskId;
 use swarm_runtime::{Failure, TaskRuntime};
 
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Calls `ask` on each runtime in turn, and returns the result of the first runtime that knows the task.
 pub(super) async fn of_its_runtime<T>(
-    core: &Core,
+    worker: &Worker,
     task: TaskId,
     ask: impl Fn(&dyn TaskRuntime) -> BoxFuture<'static, Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    for runtime in core.runtimes.iter() {
+    for runtime in worker.runtimes.iter() {
         match ask(&**runtime).await {
             Err(Failure::UnknownTask { .. }) => {}
             other => return other,
@@ -26,11 +26,11 @@ pub(super) async fn of_its_runtime<T>(
 /// # Errors
 /// When the pod has no such container, or the container does not run.
 pub(super) fn container_of(
-    core: &Core,
+    worker: &Worker,
     task: TaskId,
     name: Option<&str>,
 ) -> Result<Option<TaskId>, Failure> {
-    let status = core.board.get().and_then(|it| it.status(task)).unwrap_or_default();
+    let status = worker.board.get().and_then(|it| it.status(task)).unwrap_or_default();
     let Some(first) = status.containers.first() else { return Ok(None) };
     let name = name.unwrap_or(&first.name);
     match status.container(name).filter(|(_, it)| it.runs()) {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cpu_use::{busy, shorten};
 use super::reason;
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Time limit for a call to another node. It includes both measurements.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -23,36 +23,36 @@ const WINDOW: Duration = Duration::from_millis(500);
 
 /// Asks `node` for the processes of `tasks`. `node` may be this node.
 pub(crate) async fn ask(
-    core: &Arc<Core>,
+    worker: &Arc<Worker>,
     node: NodeId,
     tasks: Vec<TaskId>,
 ) -> Result<Vec<TaskTop>, ReachError> {
-    if node == core.id {
-        return Ok(measure(core, tasks).await);
+    if node == worker.id {
+        return Ok(measure(worker, tasks).await);
     }
     let body = frame::encode(&tasks);
-    let answer = core.transport.call(node, Method::TaskTop, body, DEADLINE).await;
+    let answer = worker.transport.call(node, Method::TaskTop, body, DEADLINE).await;
     let answer = answer.map_err(reason)?;
     frame::decode(&answer).map_err(|error| ReachError::Unreachable { reason: error.to_string() })
 }
 
 /// Answers another node.
-pub(crate) async fn serve(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
+pub(crate) async fn serve(worker: Arc<Worker>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |why: String| Refusal::new(RefusalCode::Malformed, why);
     let tasks: Vec<TaskId> = frame::decode(&body).map_err(|error| malformed(error.to_string()))?;
     if tasks.len() > TASKS_MAX {
         return Err(malformed(format!("{} tasks are over the limit of {TASKS_MAX}", tasks.len())));
     }
-    Ok(frame::encode(&measure(&core, tasks).await))
+    Ok(frame::encode(&measure(&worker, tasks).await))
 }
 
 /// Lists the processes of `tasks`. Their CPU use is computed from two measurements.
-async fn measure(core: &Core, tasks: Vec<TaskId>) -> Vec<TaskTop> {
+async fn measure(worker: &Worker, tasks: Vec<TaskId>) -> Vec<TaskTop> {
     let begun = Instant::now();
-    let before = look(core, &tasks).await;
+    let before = look(worker, &tasks).await;
     sleep(WINDOW).await;
     let window = begun.elapsed();
-    let mut after = look(core, &tasks).await;
+    let mut after = look(worker, &tasks).await;
     let top = |task| {
         let unknown = || Err(Failure::UnknownTask { task });
         let earlier = before.get(&task).and_then(|it| it.as_ref().ok()).map_or(&[][..], |it| it);
@@ -70,9 +70,9 @@ async fn measure(core: &Core, tasks: Vec<TaskId>) -> Vec<TaskTop> {
 }
 
 /// Asks the runtimes in turn. Each runtime is asked only about the tasks that no earlier runtime knew.
-async fn look(core: &Core, tasks: &[TaskId]) -> Samples {
+async fn look(worker: &Worker, tasks: &[TaskId]) -> Samples {
     let mut known = Samples::new();
-    for runtime in core.runtimes.iter() {
+    for runtime in worker.runtimes.iter() {
         let open = tasks.iter().filter(|task| !known.contains_key(task)).copied();
         let samples = runtime.processes(open.collect()).await;
         known.extend(samples);
@@ -81,6 +81,7 @@ async fn look(core: &Core, tasks: &[TaskId]) -> Samples {
 }
 
 /// The messages, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;

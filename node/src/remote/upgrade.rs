@@ -20,7 +20,7 @@ use swarm_net::transport::{MessageReceiver, MessageStream};
 use swarm_runtime::chunk::{Chunk, Ended};
 use tokio::sync::{Mutex, mpsc};
 
-use crate::core::Core;
+use crate::remote::part::Sessions;
 use crate::remote::upgrader::Upgrader;
 
 /// Maximum size of a program. A debug build is larger than 256 MiB.
@@ -40,12 +40,17 @@ pub fn digest(program: &Path) -> io::Result<String> {
 }
 
 /// Serves a request from another node. The caller counts as gone if it sends nothing for the duration `silence`.
-pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+pub(super) async fn serve(
+    sessions: Arc<Sessions>,
+    silence: Duration,
+    hello: Bytes,
+    stream: MessageStream,
+) {
     let Ok(ask) = frame::decode::<UpgradeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
-    let stop = core.tasks.token();
+    let stop = sessions.tasks.token();
     let work = async {
-        let state = match (&core.upgrader, &ask.program) {
+        let state = match (&sessions.upgrader, &ask.program) {
             (None, _) => UpgradeState::Refused {
                 reason: "the daemon's program cannot be replaced".to_owned(),
             },
@@ -144,6 +149,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The request, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_model::id::RequestId;

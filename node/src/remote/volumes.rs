@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use crate::core::Core;
 use crate::data::volumes::{self, Existence, Restored};
 use crate::propose;
+use crate::worker::Worker;
 
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
@@ -33,25 +34,31 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Serves a request from another node. `silence` is a timeout: an import fails if the caller sends nothing for
 /// that long.
-pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+pub(super) async fn serve(
+    worker: Arc<Worker>,
+    silence: Duration,
+    hello: Bytes,
+    stream: MessageStream,
+) {
     let Ok(ask) = frame::decode::<VolumeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
-    let stop = core.tasks.token();
+    let stop = worker.tasks.token();
     let work = async {
         let done = match ask.transfer {
-            VolumeOperation::Export => export(&core, ask, &mut sender).await,
+            VolumeOperation::Export => export(&worker, ask, &mut sender).await,
             VolumeOperation::Import => {
-                import(&core, ask, receiver, silence, false, None, None).await
+                import(&worker, ask, receiver, silence, false, None, None).await
             }
             VolumeOperation::Restore { replace, lost, slot } => {
-                import(&core, ask, receiver, silence, replace, lost, slot).await
+                import(&worker, ask, receiver, silence, replace, lost, slot).await
             }
             VolumeOperation::SetAside { slot } => {
-                let renamed = volumes::delete_unused(&core, ask.volume, ask.name, Some(slot), true);
+                let renamed =
+                    volumes::delete_unused(&worker, ask.volume, ask.name, Some(slot), true);
                 Box::pin(renamed).await.map(|()| String::new())
             }
             VolumeOperation::Delete { slot } => {
-                let deleted = volumes::delete_unused(&core, ask.volume, ask.name, slot, false);
+                let deleted = volumes::delete_unused(&worker, ask.volume, ask.name, slot, false);
                 Box::pin(deleted).await.map(|()| String::new())
             }
         };
@@ -66,10 +73,10 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
 }
 
 /// Sends all files. Returns a message for the user.
-async fn export(core: &Core, ask: VolumeAsk, to: &mut MessageSender) -> Result<String, String> {
+async fn export(worker: &Worker, ask: VolumeAsk, to: &mut MessageSender) -> Result<String, String> {
     let (parts, mut packed) = mpsc::channel(PARTS);
-    let (volumes, id, name) = (core.volumes.clone(), ask.volume, ask.name.clone());
-    let (before, writer_at_start) = (volumes.unused(id), writer(core, id));
+    let (volumes, id, name) = (worker.volumes.clone(), ask.volume, ask.name.clone());
+    let (before, writer_at_start) = (volumes.unused(id), writer(worker, id));
     let pack = move || {
         let out = BufWriter::with_capacity(DATA_MAX, PackedWriter(parts));
         volumes.export(ask.volume, &ask.name, out)
@@ -86,8 +93,8 @@ async fn export(core: &Core, ask: VolumeAsk, to: &mut MessageSender) -> Result<S
         1 => Some(format!("{} is a socket and was left out", left_out.first)),
         many => Some(format!("{} and {} more sockets were left out", left_out.first, many - 1)),
     };
-    let has_started = (core.volumes.unused(id) != before).then(|| "a new task".to_owned());
-    let torn = writer_at_start.or_else(|| writer(core, id)).or(has_started).map(|task| {
+    let has_started = (worker.volumes.unused(id) != before).then(|| "a new task".to_owned());
+    let torn = writer_at_start.or_else(|| writer(worker, id)).or(has_started).map(|task| {
         format!(
             "{task} could write to volume {name} during the export, so the files in the archive may not fit \
              together: stop the task first for a reliable copy"
@@ -109,7 +116,7 @@ fn writer(core: &Core, volume: ObjectId) -> Option<String> {
 /// Creates the volume from the received archive, and records that this node holds data for the volume. Returns a
 /// message for the user.
 async fn import(
-    core: &Arc<Core>,
+    worker: &Arc<Worker>,
     ask: VolumeAsk,
     mut from: MessageReceiver,
     silence: Duration,
@@ -118,14 +125,14 @@ async fn import(
     slot: Option<u32>,
 ) -> Result<String, String> {
     let (parts, arriving) = mpsc::channel(PARTS);
-    let (store, VolumeAsk { volume: id, name, .. }) = (core.volumes.clone(), ask);
+    let (store, VolumeAsk { volume: id, name, .. }) = (worker.volumes.clone(), ask);
     let before = store.unused(id);
     // The requesting node has checked that the volume is unused, but a task may have started since.
-    let read = propose::read_barrier(core).await;
+    let read = propose::read_barrier(worker).await;
     read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
-    confine_import(core, id)
+    confine_import(worker, id)
         .map_err(|why| format!("volume {name} cannot be imported on this node: {why}"))?;
-    let scope = scope(core, id, &name, lost, slot).await?;
+    let scope = scope(worker, id, &name, lost, slot).await?;
     let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
     let unpacking =
@@ -148,7 +155,7 @@ async fn import(
     let (slots, warning) = unpacked.map_err(|error| error.to_string())?;
     let restored: Vec<Restored> =
         slots.into_iter().filter_map(|slot| lost.map(|node| (node, slot))).collect();
-    match timeout(PATIENCE, announced(core, id, restored)).await {
+    match timeout(PATIENCE, announced(worker, id, restored)).await {
         Ok(Some(Existence::Noted)) => Ok(warning),
         Ok(Some(Existence::Removed)) => {
             Err(format!("volume {name} and its files were removed during the import"))
@@ -161,13 +168,13 @@ async fn import(
 }
 
 /// Applies the allowed nodes and the storage quota of the volume's namespace.
-fn confine_import(core: &Core, id: ObjectId) -> Result<(), Barrier> {
-    let view = core.consensus.view();
+fn confine_import(worker: &Worker, id: ObjectId) -> Result<(), Barrier> {
+    let view = worker.consensus.view();
     let Some(namespace) = view.objects.get(&id).map(|it| it.spec.namespace()) else {
         return Ok(());
     };
-    core.volumes.set_budget(id, core.storage.budget(namespace.clone()));
-    view.nodes.get(&core.id).map_or(Ok(()), |node| view.namespaces.fence(namespace).check(node))
+    worker.volumes.set_budget(id, worker.storage.budget(namespace.clone()));
+    view.nodes.get(&worker.id).map_or(Ok(()), |node| view.namespaces.fence(namespace).check(node))
 }
 
 /// The part of a volume that an import restores.
@@ -184,23 +191,23 @@ enum Scope {
 /// The scope of an import in place of the removed node `lost`. Fails if the import would replace files that a task
 /// uses, or that another slot needs.
 async fn scope(
-    core: &Core,
+    worker: &Worker,
     id: ObjectId,
     name: &str,
     lost: Option<NodeId>,
     slot: Option<u32>,
 ) -> Result<(Scope, Verdict), String> {
-    let store = core.volumes.clone();
-    let is_missing = core.work.run(move || store.find(id).is_none()).await;
-    let view = core.consensus.view();
+    let store = worker.volumes.clone();
+    let is_missing = worker.work.run(move || store.find(id).is_none()).await;
+    let view = worker.consensus.view();
     let has_slots = |node: NodeId| {
         view.volume_data.get(&id).and_then(|data| data.nodes.get(&node)).map(|it| !it.is_empty())
     };
-    let is_home = has_slots(core.id) == Some(true);
+    let is_home = has_slots(worker.id) == Some(true);
     let has_vanished = is_home && is_missing;
-    let mut wanted = slot_directories::to_import(&view, id, core.id, lost, slot);
+    let mut wanted = slot_directories::to_import(&view, id, worker.id, lost, slot);
     wanted.retain(|_, _| !has_vanished);
-    let verdict = judge(&view, id, core.id, Step::Import(&wanted))?;
+    let verdict = judge(&view, id, worker.id, Step::Import(&wanted))?;
     if !wanted.is_empty() {
         return Ok((Scope::Slots(wanted), verdict));
     }
@@ -211,7 +218,7 @@ async fn scope(
              node without data of this volume with --node"
         ));
     }
-    let own: Vec<String> = slot_directories::on(&view, id, core.id).into_values().collect();
+    let own: Vec<String> = slot_directories::on(&view, id, worker.id).into_values().collect();
     Ok((
         if has_vanished && !own.is_empty() { Scope::Vanished(own) } else { Scope::Volume },
         verdict,
@@ -253,9 +260,9 @@ fn unpack(
 
 /// Tells the cluster that this node holds data for a volume. Continues even if the caller no longer waits. Returns
 /// `None` if the node stops first. In that case, the node reports the data after its next start.
-async fn announced(core: &Arc<Core>, id: ObjectId, lost: Vec<Restored>) -> Option<Existence> {
+async fn announced(worker: &Arc<Worker>, id: ObjectId, lost: Vec<Restored>) -> Option<Existence> {
     let (done, existence) = oneshot::channel();
-    let (node, cancel) = (core.clone(), core.tasks.token());
+    let (node, cancel) = (worker.clone(), worker.tasks.token());
     let announce = async move {
         let Some(existence) = cancel.run_until_cancelled(volumes::announce(&node, id, &lost)).await
         else {
@@ -266,7 +273,7 @@ async fn announced(core: &Arc<Core>, id: ObjectId, lost: Vec<Restored>) -> Optio
         }
         done.send(existence).ok();
     };
-    core.tasks.spawn("volume announcement", announce);
+    worker.tasks.spawn("volume announcement", announce);
     existence.await.ok()
 }
 
@@ -310,6 +317,7 @@ impl Read for PackedReader {
 }
 
 /// The request, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_model::id::ObjectId;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use swarm_model::spec_error::SpecError;
 
 use crate::config::ConfigError;
-use crate::membership::keys::KeyError;
+use crate::keys::KeyError;
 
 /// Why a directory was not prepared. The directory is unchanged.
 #[derive(Debug, thiserror::Error)]

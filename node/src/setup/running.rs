@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use swarm_model::clock::Clock;
 use swarm_model::node::{Availability, Role};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::quic::{identify, probe_call};
@@ -85,7 +86,7 @@ pub async fn workers_ahead(view: &View, known: &[Vec<u8>]) -> BTreeMap<SocketAdd
         let recoveries = epoch?.number.saturating_sub(saved);
         (1..=RECOVERIES_MAX).contains(&recoveries).then_some((addr, recoveries))
     };
-    join_all(addrs.into_iter().map(ask)).await.into_iter().flatten().collect()
+    join_all(addrs.into_iter().map(ask)).await.into_iter().flatten().into_map()
 }
 
 fn meaning(answer: &Result<Bytes, swarm_net::Error>) -> Answer {

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use crate::core::Core;
 use crate::membership::key_distribution::other_managers;
 use crate::membership::sealing;
+use crate::shipping::part::Shipping;
 
 const DEADLINE: Duration = Duration::from_secs(3);
 
@@ -33,23 +34,27 @@ fn fingerprint(sealed: &Data) -> String {
     digest(&SHA256, sealed.as_slice()).as_ref().iter().map(|it| format!("{it:02x}")).collect()
 }
 
-pub(super) async fn target(core: &Core, id: ObjectId, sealed: &Data) -> Result<Target, String> {
+pub(super) async fn target(
+    shipping: &Shipping,
+    id: ObjectId,
+    sealed: &Data,
+) -> Result<Target, String> {
     let parse =
         |text: &[u8]| serde_json::from_slice(text).map_err(|_secret| "they are damaged".to_owned());
-    let key = SealKey::of_node(core.identity.borrow().key(), "log sinks");
-    let (path, name) = (core.shipping.file_of(id, "target"), fingerprint(sealed));
+    let key = SealKey::of_node(shipping.identity.borrow().key(), "log sinks");
+    let (path, name) = (shipping.shipper.file_of(id, "target"), fingerprint(sealed));
     let stored = path.clone();
-    let stored = core.work.run(move || swarm_file::read_bytes(&stored)).await;
+    let stored = shipping.work.run(move || swarm_file::read_bytes(&stored)).await;
     if let Some(text) = stored.ok().and_then(|it| key.open(&name, &it).ok()) {
         return parse(&text);
     }
-    let text = match core.keys.keys() {
-        Some(_manager) => sealing::open(core, id, sealed).await?,
-        None => ask_target(core, &name).await?,
+    let text = match shipping.keys.keys() {
+        Some(_manager) => sealing::open(shipping, id, sealed).await?,
+        None => ask_target(shipping, &name).await?,
     };
     if let Ok(copy) = key.seal(&name, text.as_slice()) {
         // Without the copy, the next start asks again.
-        core.work.run(move || swarm_file::write_bytes(&path, &copy)).await.ok();
+        shipping.work.run(move || swarm_file::write_bytes(&path, &copy)).await.ok();
     }
     parse(text.as_slice())
 }
@@ -87,18 +92,20 @@ pub(crate) async fn serve_target(core: &Core, caller: Role, name: &[u8]) -> Resu
 }
 
 /// The state of each sink on `node`; `None` if the node does not answer.
-pub(crate) async fn status(core: &Core, node: NodeId) -> Option<SinkStatuses> {
-    let answer = match node == core.id {
-        true => serve_status(core),
-        false => {
-            core.transport.call(node, Method::LogSinkStatus, Bytes::new(), DEADLINE).await.ok()?
-        }
+pub(crate) async fn status(shipping: &Shipping, node: NodeId) -> Option<SinkStatuses> {
+    let answer = match node == shipping.id {
+        true => serve_status(shipping),
+        false => shipping
+            .transport
+            .call(node, Method::LogSinkStatus, Bytes::new(), DEADLINE)
+            .await
+            .ok()?,
     };
     serde_json::from_slice(&answer).ok()
 }
 
 /// Answers [`Method::LogSinkStatus`].
-pub(crate) fn serve_status(core: &Core) -> Bytes {
-    let all: SinkStatuses = core.shipping.status().into_iter().map(|it| (it.sink, it)).collect();
+pub(crate) fn serve_status(shipping: &Shipping) -> Bytes {
+    let all: SinkStatuses = shipping.shipper.status().into_iter().map(|it| (it.sink, it)).collect();
     serde_json::to_vec(&all).unwrap_or_default().into()
 }

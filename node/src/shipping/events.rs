@@ -14,7 +14,7 @@ use swarm_runtime::logs::Spool;
 use swarm_shipping::journal;
 use tokio::time::{Instant, sleep};
 
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// The file in the spool with the last revision that needs no copy. It is not synced: its loss repeats events.
 const FILE: &str = "events-revision";
@@ -24,11 +24,11 @@ const OVERLAP: Duration = Duration::from_secs(5);
 const BATCH: Duration = Duration::from_millis(100);
 
 /// Runs until the node shuts down.
-pub(super) async fn copy(core: &Core) {
-    let path = Spool::of(core.logs.dirs().0).dir.join(FILE);
+pub(super) async fn copy(worker: &Worker) {
+    let path = Spool::of(worker.logs.dirs().0).dir.join(FILE);
     let stored = path.clone();
-    let stored = core.work.run(|| fs::read_to_string(stored).ok()?.parse().ok()).await;
-    let mut views = core.consensus.views();
+    let stored = worker.work.run(|| fs::read_to_string(stored).ok()?.parse().ok()).await;
+    let mut views = worker.consensus.views();
     let sinks = views.borrow().log_sinks.clone();
     let first = sinks
         .values()
@@ -39,22 +39,22 @@ pub(super) async fn copy(core: &Core) {
     // A recovery can take the replica back to an earlier revision.
     let mut is_checked = false;
     while !is_checked || views.wait_for(|it| it.revision > done).await.is_ok() {
-        let is_leader = core.leadership.borrow().is_some();
+        let is_leader = worker.leadership.borrow().is_some();
         sleep(if is_leader { BATCH } else { OVERLAP / 5 }).await;
         let (newest, before, mut text) = (views.borrow().revision, done, String::new());
         if is_leader && journal::is_open() {
             (done, is_checked) = (done.min(newest), true);
-            let events = core.consensus.events(Some(done)).or_else(|gone| {
+            let events = worker.consensus.events(Some(done)).or_else(|gone| {
                 text = json!({"Type": "gap", "After": done, "Revision": gone.oldest}).to_string()
                     + "\n";
-                core.consensus.events(None)
+                worker.consensus.events(None)
             });
             text.extend(
                 events.iter().flatten().filter(|it| it.revision <= newest).map(|it| line(it)),
             );
             done = newest;
             recent.clear();
-        } else if let Some(silence) = core.consensus.leader_silent().filter(|_| !is_leader) {
+        } else if let Some(silence) = worker.consensus.leader_silent().filter(|_| !is_leader) {
             if recent.back().is_none_or(|(_, last)| *last != newest) {
                 recent.push_back((Instant::now(), newest));
             }
@@ -69,7 +69,7 @@ pub(super) async fn copy(core: &Core) {
                 journal::write(LogKind::Events, text.as_bytes());
                 fs::write(path, done.to_string()).ok();
             };
-            core.work.run(store).await;
+            worker.work.run(store).await;
         }
     }
 }

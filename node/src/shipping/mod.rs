@@ -5,6 +5,7 @@
 pub(crate) mod calls;
 mod events;
 mod origins;
+pub(crate) mod part;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use self::origins::Origins;
 use crate::core::Core;
 use crate::propose::read_barrier;
+use crate::shipping::part::Shipping;
 
 /// The pause between two looks at the log files.
 const SCAN: Duration = Duration::from_secs(1);
@@ -30,25 +32,26 @@ const SCAN: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Runs until the node shuts down.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(shipping: Arc<Shipping>) {
     // A simulated node must not reach real servers.
-    if core.work == Blocking::Threads {
-        core.tasks.token().run_until_cancelled(follow(&core)).await;
-        core.shipping.save().await;
+    if shipping.work == Blocking::Threads {
+        shipping.tasks.token().run_until_cancelled(follow(&shipping)).await;
+        shipping.shipper.save().await;
     }
 }
 
-async fn follow(core: &Arc<Core>) {
-    let mut views = core.consensus.cluster_views();
-    let spool = Spool::of(core.logs.dirs().0);
-    let mut has_files = core.work.run(move || spool.dir.exists()).await;
+async fn follow(shipping: &Arc<Shipping>) {
+    let mut views = shipping.consensus.cluster_views();
+    let spool = Spool::of(shipping.logs.dirs().0);
+    let mut has_files = shipping.work.run(move || spool.dir.exists()).await;
     loop {
         let has_sinks = !views.borrow().log_sinks.is_empty();
         // After a start, the replica may not have reached its sinks yet. Only the leader can tell.
         while has_files && views.borrow().log_sinks.is_empty() {
-            if Box::pin(read_barrier(core)).await.is_ok() && views.borrow().log_sinks.is_empty() {
-                core.work.run(journal::close).await;
-                core.shipping.clear().await;
+            if Box::pin(read_barrier(shipping)).await.is_ok() && views.borrow().log_sinks.is_empty()
+            {
+                shipping.work.run(journal::close).await;
+                shipping.shipper.clear().await;
                 break;
             }
             sleep(SCAN / 4).await;
@@ -58,13 +61,13 @@ async fn follow(core: &Arc<Core>) {
                 return;
             }
             // A new replica replays the log, and passes sinks that were removed long ago.
-            Box::pin(read_barrier(core)).await.ok();
+            Box::pin(read_barrier(shipping)).await.ok();
         }
         let origins = Arc::new(Origins::default());
         tokio::select! {
-            () = Box::pin(ship(core, &origins)) => {}
-            () = while_selected(core, LogKind::Tasks, || origins.follow(core)) => return,
-            () = while_selected(core, LogKind::Events, || events::copy(core)) => return,
+            () = Box::pin(ship(shipping, &origins)) => {}
+            () = while_selected(shipping, LogKind::Tasks, || origins.follow(shipping)) => return,
+            () = while_selected(shipping, LogKind::Events, || events::copy(shipping)) => return,
         }
         has_files = true;
     }
@@ -85,8 +88,8 @@ async fn while_selected<F: Future<Output = ()>>(core: &Core, kind: LogKind, work
 }
 
 /// Returns when the last sink is removed.
-async fn ship(core: &Arc<Core>, origins: &Arc<Origins>) {
-    let (mut views, mut senders) = (core.consensus.cluster_views(), BTreeMap::new());
+async fn ship(shipping: &Arc<Shipping>, origins: &Arc<Origins>) {
+    let (mut views, mut senders) = (shipping.consensus.cluster_views(), BTreeMap::new());
     loop {
         let sinks = views.borrow().log_sinks.clone();
         senders
@@ -94,29 +97,30 @@ async fn ship(core: &Arc<Core>, origins: &Arc<Origins>) {
         if sinks.is_empty() {
             return;
         }
-        let (node, origins) = (core.clone(), origins.clone());
-        core.shipping
+        let (node, origins) = (shipping.clone(), origins.clone());
+        shipping
+            .shipper
             .scan(sinks.clone(), move |task| origins.of(&node.consensus.view(), task))
             .await;
         if !journal::is_open() {
-            let node = core.clone();
-            core.work.run(move || journal::open(node.logs.dirs().0, &node.clock)).await;
+            let node = shipping.clone();
+            shipping.work.run(move || journal::open(node.logs.dirs().0, &node.clock)).await;
         }
-        let role = views.borrow().nodes.get(&core.id).map_or(Role::Worker, |it| it.spec.role);
+        let role = views.borrow().nodes.get(&shipping.id).map_or(Role::Worker, |it| it.spec.role);
         // A demoted manager still sends the events that it has, with its stored credentials.
         let is_own = |id, sink| {
             calls::is_sender(role, sink)
-                || core.shipping.status().iter().any(|it| it.sink == id && it.pending_bytes > 0)
+                || shipping.shipper.status().iter().any(|it| it.sink == id && it.pending_bytes > 0)
         };
         for (id, sink) in sinks.iter().filter(|it| is_own(*it.0, it.1)) {
             senders.entry((*id, sink.meta.version)).or_insert_with(|| {
-                let stop = core.tasks.token().child_token();
+                let stop = shipping.tasks.token().child_token();
                 let sender = stop.clone().run_until_cancelled_owned(Box::pin(send(
-                    core.clone(),
+                    shipping.clone(),
                     *id,
                     sink.clone(),
                 )));
-                core.tasks.spawn("log sink", async move {
+                shipping.tasks.spawn("log sink", async move {
                     sender.await;
                 });
                 stop.drop_guard()
@@ -126,18 +130,19 @@ async fn ship(core: &Arc<Core>, origins: &Arc<Origins>) {
     }
 }
 
-async fn send(core: Arc<Core>, id: ObjectId, sink: LogSink) -> Infallible {
+async fn send(shipping: Arc<Shipping>, id: ObjectId, sink: LogSink) -> Infallible {
     let host = Host {
-        id: core.id.to_string(),
-        cluster: core.cluster_id.to_string(),
-        name: core.description.hostname.clone(),
+        id: shipping.id.to_string(),
+        cluster: shipping.cluster_id.to_string(),
+        name: shipping.description.hostname.clone(),
     };
     loop {
-        let target = calls::target(&core, id, &sink.settings.sealed).await;
+        let target = calls::target(&shipping, id, &sink.settings.sealed).await;
         match target.and_then(|it| Client::new(sink.settings.format, it, host.clone())) {
-            Ok(client) => return core.shipping.send(id, client).await,
+            Ok(client) => return shipping.shipper.send(id, client).await,
             Err(why) => {
-                core.shipping
+                shipping
+                    .shipper
                     .postpone(id, format!("the node cannot get its credentials: {why}"))
                     .await
             }

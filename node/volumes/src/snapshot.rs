@@ -15,6 +15,7 @@ use swarm_data::copies::{Position, SnapshotKind, is_snapshot_name};
 use swarm_data::guard::{Extent, Verdict};
 use swarm_file::{Budget, DiskReserve};
 use swarm_model::id::ObjectId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::{Bytes, Timestamp};
 use tokio::time::Instant;
 
@@ -211,7 +212,7 @@ impl Volumes {
                 })
             }));
         }
-        found.sort_by_key(|it| it.created_at);
+        found.order_by_key(|it| it.created_at);
         found
     }
 

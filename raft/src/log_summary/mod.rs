@@ -15,8 +15,10 @@ use swarm_model::meta::Revision;
 use swarm_model::view::View;
 use swarm_state::store::Digest;
 
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use exchange::Ask;
 pub use exchange::OutlineAnswer;
-pub(crate) use exchange::{Ask, Records};
+pub(crate) use exchange::Records;
 
 /// Default number of log positions in an outline.
 const PLACES: u64 = 32;

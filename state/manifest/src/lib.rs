@@ -9,6 +9,7 @@ pub mod compose;
 pub mod docker;
 pub mod duration;
 pub mod file_name;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod json;
 pub mod native;

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use ::toml::Spanned;
 use ::toml::de::{DeTable, DeValue};
+use swarm_model::ordering::OrderBy as _;
 
 use crate::tree::{DEPTH_MAX, Fault, Field, Node, Value, add};
 
@@ -38,7 +39,7 @@ impl Lines {
         }
         // The parser sorts tables by name. Restore the file's order, so that the first error in the file is
         // reported.
-        fields.sort_by_key(|field| field.line);
+        fields.order_by_key(|field| field.line);
         Ok(Value::Fields(fields))
     }
 

@@ -9,6 +9,7 @@ use crate::feature::{Feature, find, hash, recorded, templates};
 use crate::id::{ObjectId, ServiceId, TaskId};
 use crate::meta::Version;
 use crate::object::{Declaration as _, Object};
+use crate::ordering::OrderBy as _;
 use crate::service::Service;
 use crate::task::Task;
 use crate::task_template::TaskTemplate;
@@ -30,7 +31,7 @@ impl View {
         features: impl Iterator<Item = Feature<'f>>,
     ) -> Vec<&Arc<Service>> {
         let mut all: Vec<_> = features.flat_map(|it| self.services_with(it)).collect();
-        all.sort_by_key(|it| it.id);
+        all.order_by_key(|it| it.id);
         all.dedup_by_key(|it| it.id);
         all
     }

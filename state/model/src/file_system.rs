@@ -7,6 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ordering::IntoMap as _;
+
 /// The longest list of mount options that the kernel reads, in bytes, less room for the server's address.
 const OPTIONS_MAX: usize = 4000;
 /// The types whose files are on a server.
@@ -78,7 +80,7 @@ impl FileSystem {
     pub fn to_driver(&self) -> BTreeMap<String, String> {
         let all = [("type", &self.kind), ("device", &self.device), ("o", &self.options)];
         let given = all.into_iter().filter(|(_, value)| !value.is_empty());
-        given.map(|(key, value)| (key.to_owned(), value.clone())).collect()
+        given.map(|(key, value)| (key.to_owned(), value.clone())).into_map()
     }
 
     /// Whether the device is a directory of the node.

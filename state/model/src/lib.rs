@@ -1,6 +1,6 @@
 //! The data types of a cluster: ids, specs, states, commands, events and views.
 //!
-//! Pure: no I/O, no async, no clock, no randomness. ARCHITECTURE.md's glossary explains the types. The API uses
+//! Pure: no I/O, no async, no clock, no randomness. docs/design/glossary.md explains the types. The API uses
 //! their JSON form (serde, `PascalCase`). Their binary form is defined by [`encoding`], which does not support
 //! serde's flattened fields or internally tagged enums. Fields may be skipped only in declarations, which are the
 //! types that users write, such as `ServiceSpec`.
@@ -39,6 +39,7 @@ pub mod file_system;
 pub mod floating;
 pub mod fnv;
 pub mod forecast;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod history;
 pub mod id;
@@ -69,6 +70,7 @@ pub mod node_settings;
 pub mod nodes;
 pub mod normalization;
 pub mod object;
+pub mod ordering;
 pub mod outcome;
 pub mod owner;
 pub mod percent;

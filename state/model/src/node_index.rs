@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::id::NodeId;
 use crate::node::Node;
+use crate::ordering::IntoMap as _;
 use crate::placement::NodeAttribute;
 use crate::units::{Bytes, MilliCpu};
 
@@ -85,7 +86,7 @@ pub struct Answers {
 impl Answers {
     fn new(attribute: &NodeAttribute, entries: &[Entry]) -> Self {
         let given: Vec<_> = entries.iter().map(|entry| attribute.of(&entry.node)).collect();
-        let mut numbers: BTreeMap<_, u32> = given.iter().map(|answer| (answer, 0)).collect();
+        let mut numbers: BTreeMap<_, u32> = given.iter().map(|answer| (answer, 0)).into_map();
         for (number, next) in numbers.values_mut().zip(0..) {
             *number = next;
         }

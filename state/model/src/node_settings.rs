@@ -4,12 +4,13 @@
 //! Devices are listed by path, and grouped into classes such as `camera`. The leader only counts the devices of
 //! each class. The agent assigns individual devices to tasks.
 
-use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
+use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::labels::validate_labels;
+use crate::ordering::IntoMap as _;
 use crate::resources::{DEVICE_PREFIX, Resources};
 use crate::spec_error::SpecError;
 
@@ -81,7 +82,7 @@ impl Offers {
     pub fn counts(&self) -> BTreeMap<String, u64> {
         let devices = self.devices.iter();
         let devices = devices.map(|(class, paths)| (kind_of(class), paths.len() as u64));
-        self.generic.clone().into_iter().chain(devices).collect()
+        self.generic.clone().into_iter().chain(devices).into_map()
     }
 
     /// Checks the rules that the types cannot express.

@@ -8,6 +8,7 @@ use crate::companion::CompanionSpec;
 use crate::id::ObjectId;
 use crate::labels::Labelled as _;
 use crate::mount::MountSource;
+use crate::ordering::OrderBy as _;
 use crate::port::Port;
 use crate::reference::Reference;
 use crate::runtime::RuntimeSpec;
@@ -60,7 +61,7 @@ impl ServiceSpec {
     fn prune_ipv4_only_ports(&mut self) {
         let ports = self.task_template.ports.iter().filter(|port| self.is_ipv4_only(port));
         let mut ports: Vec<Port> = ports.copied().collect();
-        ports.sort_by_key(|port| (port.host(), port.target));
+        ports.order_by_key(|port| (port.host(), port.target));
         self.ipv4_only_ports = ports;
     }
 

@@ -7,6 +7,7 @@ use crate::container::ContainerSpec;
 use crate::image_name::validate_image;
 use crate::mount::{Mount, MountSource, VolumeSource};
 use crate::name::Name;
+use crate::ordering::OrderBy as _;
 use crate::pod::{ContainerRole, Lifecycle, PodSpec};
 use crate::probe::Probe;
 use crate::runtime::RuntimeSpec;
@@ -26,7 +27,7 @@ impl TaskTemplate {
         let Some((spec, pod)) = self.runtime.container().zip(self.pod()) else { return Vec::new() };
         let first = self.first_container(spec, pod);
         let mut others = Vec::from_iter(self.runtime.companions());
-        others.sort_by_key(|it| it.inherits.then(|| it.role() == ContainerRole::Post));
+        others.order_by_key(|it| it.inherits.then(|| it.role() == ContainerRole::Post));
         [first.clone()].into_iter().chain(others.into_iter().map(|it| it.beside(&first))).collect()
     }
 

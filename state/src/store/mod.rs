@@ -10,6 +10,7 @@ mod codec;
 mod convert;
 pub mod disk;
 mod error;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod impact;
 mod kv;

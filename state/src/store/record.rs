@@ -172,6 +172,7 @@ pub(crate) fn place(index: u64, term: u64) -> [u8; 16] {
 }
 
 /// [`seal`] for an unencrypted file.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) fn encode(
     buf: &mut Vec<u8>,
     epoch: u64,

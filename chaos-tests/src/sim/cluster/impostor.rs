@@ -9,7 +9,7 @@ use swarm_model::node::Role;
 use swarm_net::ca::{Identity, NodeKey, Root};
 use swarm_net::sim::Certificate;
 use swarm_net::transport::{LateHandler, Transport};
-use swarm_node::membership::members::ReplicaMembers;
+use swarm_node::members::ReplicaMembers;
 
 use super::Cluster;
 

@@ -57,7 +57,9 @@ async fn until_ended(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let node = run.cluster.node(number)?;
     wait_until(&run.cluster, "the daemon exits after a disk error", ENDS_WITHIN, || {
         let core = node.core();
-        match core.broken_disk.is_cancelled() || core.consensus.status_now().fault.is_some() {
+        match core.standing.broken_disk.is_cancelled()
+            || core.consensus.status_now().fault.is_some()
+        {
             true => Ok(()),
             false => Err(format!("the daemon of n{number} still runs")),
         }

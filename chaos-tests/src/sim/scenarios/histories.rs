@@ -32,7 +32,7 @@ pub(super) fn disk_of_a_clone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         sleep(run.chance.millis(500, 3000)).await;
         let victim = take_disk_of_a_clone(run).await?;
         until_well(run).await?;
-        let loss = run.cluster.node(victim)?.core().loss.clone();
+        let loss = run.cluster.node(victim)?.loss().cloned();
         ensure!(loss.is_some(), "n{victim} does not report its diverged history");
         run.settle().await
     }
@@ -108,7 +108,7 @@ pub(super) fn one_against_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         run.cluster.boot(late).await?;
         until_well(run).await?;
         ensure!(
-            run.cluster.node(foreign)?.core().loss.is_some(),
+            run.cluster.node(foreign)?.loss().is_some(),
             "the node with the foreign history reports no lost records"
         );
         run.settle().await
@@ -190,7 +190,7 @@ async fn until_told(run: &mut Run, number: u32) -> anyhow::Result<Loss> {
     loop {
         run.cluster.restart_on_request().await?;
         run.cluster.world.check()?;
-        if let Some(loss) = run.cluster.node(number)?.core().loss.clone() {
+        if let Some(loss) = run.cluster.node(number)?.loss().cloned() {
             return Ok(loss);
         }
         ensure!(Instant::now() < end, "acknowledged writes are lost, and no node reports it");

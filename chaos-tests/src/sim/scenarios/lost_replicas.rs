@@ -84,7 +84,7 @@ fn well(cluster: &Cluster) -> Result<(), String> {
 
 /// The nodes in quarantine, and the reasons.
 pub(super) fn quarantined(cluster: &Cluster) -> Vec<(u32, String)> {
-    let reason = |up: &Up| up.node.core().quarantine.borrow().clone();
+    let reason = |up: &Up| up.node.core().standing.quarantine.borrow().clone();
     cluster.world.up().iter().filter_map(|(number, up)| Some((*number, reason(up)?))).collect()
 }
 
@@ -212,7 +212,7 @@ pub(super) fn old_copy(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             "the node detects that its disk is an old copy",
             Duration::from_secs(10),
             || {
-                let knows = node.core().restart.is_cancelled();
+                let knows = node.core().standing.restart.is_cancelled();
                 if knows { Ok(()) } else { Err("the node has not requested a restart".to_owned()) }
             },
         )

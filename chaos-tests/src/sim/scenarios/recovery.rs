@@ -91,7 +91,7 @@ async fn come_back(run: &mut Run, survivor: u32, lost: [u32; 2]) -> anyhow::Resu
     for number in lost {
         let node = run.cluster.node(number)?;
         let core = node.core();
-        let reason = core.fence.clone().context("the node is not fenced")?;
+        let reason = core.standing.fence.clone().context("the node is not fenced")?;
         ensure!(reason.contains("leave --force"), "the fence does not say how to rejoin: {reason}");
         ensure!(
             !core.consensus.gate().lets_records_in(),

@@ -47,7 +47,7 @@ pub(super) fn takes_over_nobody(run: &mut Run) -> BoxFuture<'_, anyhow::Result<(
             let core = up.node.core();
             let is_fenced = epoch::fence(&core.data_dir)?.is_some();
             ensure!(
-                !is_fenced && !core.restart.is_cancelled(),
+                !is_fenced && !core.standing.restart.is_cancelled(),
                 "n{number} obeys the removed manager"
             );
         }

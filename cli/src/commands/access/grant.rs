@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use swarm_manifest::duration;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::OrderBy as _;
 use swarm_native::types::{GrantEntry, GrantRequest, Written};
 
 use super::shared::{remove, report, scope, subject};
@@ -126,7 +127,7 @@ impl Grant {
                 all.retain(|it| {
                     !who_can.is_empty() || namespace.is_none() || it.namespace == namespace
                 });
-                all.sort_by(|a, b| {
+                all.order_by(|a, b| {
                     (&a.subject, &a.namespace, &a.role).cmp(&(&b.subject, &b.namespace, &b.role))
                 });
                 list::show(&all, &COLUMNS, &show)

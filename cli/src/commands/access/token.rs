@@ -7,6 +7,7 @@ use swarm_gate::digest;
 use swarm_manifest::duration;
 use swarm_model::access::CredentialKind;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::OrderBy as _;
 use swarm_native::types::{AuditAnswer, CredentialEntry, CredentialRequest, PortInfo};
 
 use super::shared::{remove, subject};
@@ -131,7 +132,7 @@ impl Token {
                 let client = &scope.client(client);
                 let mut all: Vec<CredentialEntry> = client.get("/v1/credentials", &[]).await?;
                 all.retain(|it| subject.as_ref().is_none_or(|subject| *subject == it.subject));
-                all.sort_by(|a, b| (&a.subject, a.created_at).cmp(&(&b.subject, b.created_at)));
+                all.order_by(|a, b| (&a.subject, a.created_at).cmp(&(&b.subject, b.created_at)));
                 if last_use {
                     add_uses(client, &mut all).await?;
                 }

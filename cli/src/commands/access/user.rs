@@ -7,6 +7,7 @@ use swarm_gate::digest;
 use swarm_manifest::duration;
 use swarm_model::access::CredentialKind;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::OrderBy as _;
 use swarm_native::types::{AccountEntry, CredentialEntry, CredentialRequest, PortInfo};
 
 use super::shared::{remove, subject};
@@ -98,7 +99,7 @@ impl User {
             Self::Ls { scope, show } => {
                 let client = scope.client(client);
                 let mut all: Vec<AccountEntry> = client.get("/v1/accounts", &[]).await?;
-                all.sort_by(|a, b| a.subject.cmp(&b.subject));
+                all.order_by(|a, b| a.subject.cmp(&b.subject));
                 list::show(&all, &COLUMNS, &show)
             }
             Self::Rm { names } => remove(client, "/v1/accounts", &names, &[]).await,

@@ -1,6 +1,6 @@
 //! `swarm bundle create`: writes the targets of sites to a medium, with their images and programs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use clap::Args;
 use swarm_federation::bundle::{BundleBlob, NewBundle, blobs_of};
 use swarm_federation::hub::SiteEntry;
 use swarm_images::Hasher;
+use swarm_model::ordering::IntoMap as _;
 use tokio::io::AsyncReadExt as _;
 
 use super::medium::{self, BUNDLE, Batch, mib, unwritable};
@@ -51,8 +52,7 @@ impl Create {
             tokio::time::sleep(WAVE_PAUSE).await;
             bundles = self.ask(client, &progress).await?;
         }
-        let blobs: BTreeMap<_, _> =
-            bundles.iter().flat_map(|it| &it.1.blobs).map(|it| (it.digest, it)).collect();
+        let blobs = bundles.iter().flat_map(|it| &it.1.blobs).map(|it| (it.digest, it)).into_map();
         let size = mib(blobs.values().map(|it| it.size).sum());
         let write = async {
             let mut batch = Batch::new(&folder)?;

@@ -1,6 +1,7 @@
 //! `swarm fleet plan`: shows what a deploy would do, once for all sites with equal results.
 
 use clap::Args;
+use swarm_model::ordering::OrderBy as _;
 use swarm_native::types::{Difference, FleetChange, SiteGroup};
 
 use super::deploy::{Declaration, Deploy};
@@ -39,7 +40,7 @@ impl Plan {
         let (mut request, content) = self.declaration.read(client).await?;
         request.content = content.encode().into();
         let mut plan = rollout::send(client, &self.declaration.name, &request, true).await?;
-        plan.groups.sort_by_key(|it| (it.error.is_none(), std::cmp::Reverse(it.sites.len())));
+        plan.groups.order_by_key(|it| (it.error.is_none(), std::cmp::Reverse(it.sites.len())));
         plan.warnings.iter().for_each(|it| output::warning(it));
         match self.format.unwrap_or_default() {
             Format::Table => output::line(&lines(&plan).join("\n"))?,

@@ -3,6 +3,7 @@
 use clap::Args;
 use swarm_fleet::status::{RolloutState, SiteRollout};
 use swarm_model::name::Name;
+use swarm_model::ordering::OrderBy as _;
 use swarm_native::types::{FleetEntry, ReleaseEntry};
 
 use super::text;
@@ -48,7 +49,7 @@ impl Status {
             lines.push(format!("Wave {number} ({}): {}", wave.wave, text::counts(&wave.counts)));
         }
         let mut sites = Vec::from_iter(&status.sites);
-        sites.sort_by_key(|it| urgency(it));
+        sites.order_by_key(|it| urgency(it));
         sites.truncate(if self.all { usize::MAX } else { ROWS_MAX });
         let headers = ["SITE", "WAVE", "STATE", "RELEASE", "SEEN", "DETAILS"];
         lines.extend([

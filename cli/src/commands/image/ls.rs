@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::{Bytes, Timestamp};
 use swarm_native::types::ImageEntry;
 
@@ -117,7 +118,7 @@ impl Ls {
         let query = list_query(filters.as_deref(), false);
         let images: Vec<ImageEntry> = client.get("/v1/images", &query).await?;
         let mut rows: Vec<_> = images.into_iter().flat_map(rows).collect();
-        rows.sort_by(|a, b| (&a.repository, &a.tag, &a.id).cmp(&(&b.repository, &b.tag, &b.id)));
+        rows.order_by(|a, b| (&a.repository, &a.tag, &a.id).cmp(&(&b.repository, &b.tag, &b.id)));
         list::show(&rows, &columns(self.digests), &self.show)
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use swarm_model::ordering::OrderBy as _;
 use swarm_native::types::NodeEntry;
 
 use crate::client::Client;
@@ -110,7 +111,7 @@ impl Ls {
         let filters = self.list.query();
         let query = list_query(filters.as_deref(), self.list.stale);
         let mut nodes: Vec<NodeEntry> = client.get("/v1/nodes", &query).await?;
-        nodes.sort_by(|a, b| {
+        nodes.order_by(|a, b| {
             let key = |entry: &NodeEntry| (entry.node.description.hostname.clone(), entry.node.id);
             key(a).cmp(&key(b))
         });

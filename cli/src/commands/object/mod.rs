@@ -12,8 +12,10 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::ObjectId;
 use swarm_model::kind::{Declaration, Kind, ObjectSpec};
 use swarm_model::meta::Meta;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::Timestamp;
 
+use self::fields::Fields;
 use crate::client::{Client, encode};
 use crate::clock::ago;
 use crate::commands::guard::Guard;
@@ -25,7 +27,6 @@ use crate::output::line;
 use crate::output::list::{Column, Cut, ListOptions, Row};
 
 pub(crate) use commands::ObjectCommand;
-use fields::Fields;
 pub(crate) use fields::read;
 
 const COLUMNS: [Column; 4] = [
@@ -138,7 +139,7 @@ async fn list<S: Declaration>(
     let filters = options.query();
     let query = list_query(filters.as_deref(), options.stale);
     let mut objects: Vec<Entry<S>> = client.get(&format!("/v1/{}s", S::KIND), &query).await?;
-    objects.sort_by(|a, b| a.spec.name().cmp(b.spec.name()));
+    objects.order_by(|a, b| a.spec.name().cmp(b.spec.name()));
     let row = |object: Entry<S>| ObjectRow {
         id: object.id.to_string(),
         name: object.spec.name().to_string(),

@@ -1,11 +1,10 @@
 //! `create` and `update` of named objects.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use serde_json::json;
 use swarm_model::kind::Declaration;
 use swarm_model::name::Name;
+use swarm_model::ordering::IntoMap as _;
 use swarm_native::types::Written;
 use swarm_options::key_value;
 
@@ -36,7 +35,7 @@ impl Create {
     /// # Errors
     /// When the file cannot be read, or the name is taken.
     pub(crate) async fn run<S: Declaration>(self, client: &Client) -> Result<(), Failure> {
-        let labels: BTreeMap<_, _> = self.labels.into_iter().collect();
+        let labels = self.labels.into_iter().into_map();
         let spec: S = self.fields.apply(json!({"Name": self.name, "Labels": labels}))?;
         let target = format!("/v1/{}s/create", S::KIND);
         let written: Written = client.post(&target, &self.guard.query(&[]), &spec).await?;

@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Serialize;
 use swarm_manifest::duration;
 use swarm_model::autoscale::Autoscale;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::port::Port;
 use swarm_model::units::Timestamp;
 use swarm_native::types::{RunEntry, ServiceEntry};
@@ -161,7 +162,7 @@ impl Ls {
         let filters = self.list.query();
         let query = list_query(filters.as_deref(), self.list.stale);
         let mut services: Vec<ServiceEntry> = client.get("/v1/services", &query).await?;
-        services.sort_by(|a, b| a.service.spec.name.cmp(&b.service.spec.name));
+        services.order_by(|a, b| a.service.spec.name.cmp(&b.service.spec.name));
         let row = |entry: ServiceEntry| {
             (entry.service.spec.namespace.to_string(), ServiceRow::from(entry))
         };

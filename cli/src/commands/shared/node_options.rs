@@ -7,6 +7,7 @@ use clap::Args;
 use swarm_model::name::Name;
 use swarm_model::node::Availability;
 use swarm_model::node_settings::Offers;
+use swarm_model::ordering::IntoMap as _;
 use swarm_options::address::{self, LocalAddress};
 use swarm_options::{generic, key_value};
 
@@ -61,7 +62,7 @@ pub(crate) struct OfferOptions {
 impl NodeOptions {
     /// The node's labels.
     pub(crate) fn labels(&self) -> BTreeMap<String, String> {
-        self.labels.iter().cloned().collect()
+        self.labels.iter().cloned().into_map()
     }
 }
 

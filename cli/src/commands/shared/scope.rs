@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_native::types::{ServiceEntry, TaskEntry};
 
 use super::query::stale_query;
@@ -66,8 +67,7 @@ impl Scope {
         }
         let tasks: Vec<TaskEntry> = client.get("/v1/tasks", stale_query(stale)).await?;
         let services: Vec<ServiceEntry> = client.get("/v1/services", stale_query(stale)).await?;
-        let specs =
-            BTreeMap::from_iter(services.into_iter().map(|it| (it.service.id, it.service.spec)));
+        let specs = services.into_iter().map(|it| (it.service.id, it.service.spec)).into_map();
         let pair = |TaskEntry { task, .. }| {
             Some((task.id.to_string(), specs.get(&task.service)?.namespace.to_string()))
         };
@@ -92,7 +92,7 @@ impl Scope {
             return Err(Failure::usage(message));
         }
         let mut rows = Vec::from_iter(rows.map(|(namespace, row)| Scoped { namespace, row }));
-        rows.sort_by(|a, b| a.namespace.cmp(&b.namespace));
+        rows.order_by(|a, b| a.namespace.cmp(&b.namespace));
         list::show(&rows, &[&[COLUMN], columns].concat(), options)
     }
 }

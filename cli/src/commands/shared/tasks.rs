@@ -1,10 +1,12 @@
 //! The list of tasks in `service ps` and `node ps`.
 
-use serde::Serialize;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+
+use serde::Serialize;
 use swarm_manifest::duration;
 use swarm_model::lifecycle::{POST_FAILED, PRE_RUNS, PULLS};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::probe::{Health, HealthState};
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
@@ -125,7 +127,7 @@ impl Row for TaskRow {
 /// it.
 pub(crate) fn rows(mut tasks: Vec<TaskEntry>) -> Vec<TaskRow> {
     let place = |entry: &TaskEntry| (entry.service_name.clone(), slot_order(entry));
-    tasks.sort_by(|a, b| {
+    tasks.order_by(|a, b| {
         let newest = |entry: &TaskEntry| (!entry.task.is_active(), entry.task.meta.created_at);
         let (a_ended, a_at) = newest(a);
         let (b_ended, b_at) = newest(b);

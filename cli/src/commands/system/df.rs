@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::Bytes;
 use swarm_native::types::{DiskGroup, DiskItem, DiskUsage, DiskUse};
 
@@ -94,7 +95,7 @@ impl Df {
         let options = ShowOptions { format: self.format, no_trunc: true, ..ShowOptions::default() };
         if self.verbose {
             let mut rows: Vec<_> = usage.groups.iter().flat_map(item_rows).collect();
-            rows.sort_by_key(|row| std::cmp::Reverse(row.item.size));
+            rows.order_by_key(|row| std::cmp::Reverse(row.item.size));
             list::show(&rows, &ITEMS, &options)?;
         } else {
             let rows: Vec<_> = usage.groups.iter().map(group_row).collect();

@@ -6,6 +6,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::ObjectId;
 use swarm_model::labels::Labelled as _;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::volume::{LOCAL, VolumeSpec};
 use swarm_native::types::{BackupStatus, VolumeStatus};
 
@@ -120,7 +121,7 @@ pub(super) async fn all(
     stale: bool,
 ) -> Result<Vec<Entry>, Failure> {
     let mut volumes: Vec<Entry> = client.get("/v1/volumes", &list_query(filters, stale)).await?;
-    volumes.sort_by(|a, b| (&a.spec.name, a.id).cmp(&(&b.spec.name, b.id)));
+    volumes.order_by(|a, b| (&a.spec.name, a.id).cmp(&(&b.spec.name, b.id)));
     Ok(volumes)
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use swarm_model::inputs::{
     EnvironmentSpec, ItemSpec, SourceSpec, VALUES_BYTES_MAX, expand, is_file_path, is_variable,
 };
+use swarm_model::ordering::IntoMap as _;
 
 /// The values of the sources that exist, with the secrets decrypted.
 pub(super) type Tables = BTreeMap<SourceSpec, BTreeMap<String, Bytes>>;
@@ -81,8 +82,8 @@ impl Declared {
         tables: &Tables,
         given: &[(String, String)],
     ) -> Result<(Resolved, Vec<u8>), String> {
-        let mut all: BTreeMap<_, _> =
-            given.iter().map(|(name, it)| (name.clone(), it.clone().into_bytes())).collect();
+        let mut all =
+            given.iter().map(|(name, it)| (name.clone(), it.clone().into_bytes())).into_map();
         all.extend(self.env.iter().map(|(name, it)| (name.clone(), it.clone().into_bytes())));
         let mut file = Vec::new();
         let mut add = |name: &str, value: &[u8]| {

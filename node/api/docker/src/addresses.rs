@@ -1,17 +1,19 @@
 //! The IPv6 addresses and prefix lengths of containers in their networks.
 
 use serde_json::{Value, json};
+use swarm_model::kind::Kind;
 use swarm_model::task_template::TaskTemplate;
+use swarm_native::ObjectEntry;
 use swarm_native::types::ContainerEntry;
 
 use super::error::Error;
 use super::networks;
 use super::node::Node;
-use super::objects::Object;
+use crate::objects;
 
 /// The networks of the cluster.
 #[derive(Debug)]
-pub(crate) struct Addresses(Vec<Object>);
+pub(crate) struct Addresses(Vec<ObjectEntry>);
 
 impl Addresses {
     /// Reads the networks if at least one of the templates uses a network.
@@ -26,8 +28,8 @@ impl Addresses {
         Box::pin(async move {
             // The caller has just read its objects through the leader, so the local replica is at least as new as
             // those objects, and a stale read is enough.
-            let query = [("stale", "true")];
-            Ok(Self(if is_needed { node.get("/v1/networks", &query).await? } else { Vec::new() }))
+            let networks = || node.ask().stale(true).objects(Kind::Network, None);
+            Ok(Self(if is_needed { networks().await? } else { Vec::new() }))
         })
     }
 
@@ -37,10 +39,10 @@ impl Addresses {
         if !shown.is_object() {
             return;
         }
-        let network = self.0.iter().find(|network| network.spec["Name"] == name);
+        let network = self.0.iter().find(|network| network.name() == name);
         let both = network.zip(entry.addresses.get(name));
         let subnet = both.and_then(|(network, _address)| network.subnet());
-        let ipv6 = both.and_then(|(network, address)| network.ipv6_address(*address));
+        let ipv6 = both.and_then(|(network, address)| objects::ipv6_address(network, *address));
         shown["IPPrefixLen"] = json!(subnet.map_or(0, |it| it.prefix()));
         shown["GlobalIPv6Address"] = json!(ipv6.map(|it| it.0.to_string()).unwrap_or_default());
         shown["GlobalIPv6PrefixLen"] = json!(ipv6.map_or(0, |it| it.1));

@@ -5,18 +5,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use serde::Serialize;
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 use swarm_model::address::Holder;
 use swarm_model::id::ObjectId;
-use swarm_model::object::ObjectSpec;
+use swarm_model::kind::Kind;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
 use super::networks;
-use super::objects::Object;
 use super::reply::fragment;
 
 /// An element of the `VirtualIPs` of a service.
@@ -78,17 +77,10 @@ impl<'v> Attachments<'v> {
 
 /// A network in the form that it has inside an attachment.
 fn network(view: &View, id: ObjectId) -> Option<Rc<RawValue>> {
-    let object = view.objects.get(&id)?;
-    let ObjectSpec::Network(spec) = &object.spec else { return None };
+    let object = view.objects.get(&id).filter(|it| it.spec.kind() == Kind::Network)?;
+
     let meta = object.meta;
-    let shown = networks::to_docker(&Object {
-        id: id.to_string(),
-        meta,
-        spec: json!(spec),
-        status: Value::Null,
-        addresses: None,
-        ipv6_subnet: None,
-    });
+    let shown = networks::to_docker(&swarm_model::object::Object::clone(object).into());
     Some(fragment(&json!({
         "ID": id,
         "Version": { "Index": meta.version },

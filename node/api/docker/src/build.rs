@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use http::{HeaderValue, Method, StatusCode, header};
-use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use http::{HeaderValue, StatusCode, header};
+use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
-use swarm_native::BodyError;
-use swarm_native::types::{BuildEvent, BuildOptions, ErrorBody, ImagesRemoved};
+use swarm_native::types::{BuildEvent, BuildOptions, ImagesRemoved};
+use swarm_native::{Archive, BodyError};
 use swarm_net::clock::SystemClock;
 use tokio::time::timeout;
 
@@ -48,8 +48,8 @@ const IGNORED: [&str; 12] = [
 pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
     let options = options(&call.query)?;
     let head = stream::iter([Ok::<_, BodyError>(Frame::data(Bytes::from(options.to_line())))]);
-    let body = StreamBody::new(head.chain(BodyStream::new(call.take_body()))).boxed_unsync();
-    let answer = call.node.stream(Method::POST, "/v1/images/build", &[], body).await?;
+    let body = StreamBody::new(head.chain(BodyStream::new(call.take_body())));
+    let events = call.node.ask().build_image(Archive::new(body)).await?;
     let is_set = |name: &&&str| {
         !matches!(
             call.query.text(name),
@@ -58,16 +58,15 @@ pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
     };
     let ignored =
         IGNORED.iter().filter(is_set).map(|name| format!("{name} has no effect on builds"));
-    let mut writer = Writer {
-        tags: options.tags,
-        is_quiet: call.query.flag("q"),
-        rest: Vec::new(),
-        exited: None,
-    };
+    let mut writer = Writer { tags: options.tags, is_quiet: call.query.flag("q"), exited: None };
     let warnings: Vec<_> =
         ignored.flat_map(|text| writer.event(BuildEvent::Warning(text))).map(line).collect();
-    let lines = answer.into_body().into_data_stream().flat_map(move |chunk| {
-        stream::iter(chunk.map_or_else(|error| vec![Err(error)], |chunk| writer.lines(&chunk)))
+    let lines = events.0.flat_map(move |event| {
+        let messages = match event {
+            Ok(event) => writer.event(event),
+            Err(error) => vec![writer.failure(error.message)],
+        };
+        stream::iter(messages).map(line)
     });
     Ok(reply::stream("application/json", stream::iter(warnings).chain(lines)))
 }
@@ -85,10 +84,9 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     if let Some(name) = limits.iter().find(|name| call.query.flag(name)) {
         return Err(Error::unsupported(name, ": use the filter until"));
     }
-    let until = filters.take_until(SystemClock.now())?.map(|time| time.to_string());
-    let query = Vec::from_iter(until.as_deref().map(|time| ("until", time)));
+    let until = filters.take_until(SystemClock.now())?;
     let removed: ImagesRemoved = match filters.admits_labels(&BTreeMap::new()) {
-        true => call.node.post("/v1/images/build/prune", &query, &()).await?,
+        true => call.node.ask().prune_build_cache(until).await?,
         false => ImagesRemoved::default(),
     };
     reply::ok(&json!({ "CachesDeleted": [], "SpaceReclaimed": removed.space_reclaimed }))
@@ -187,28 +185,11 @@ fn line(message: Value) -> Result<Bytes, BodyError> {
 struct Writer {
     tags: Vec<String>,
     is_quiet: bool,
-    /// An incomplete line from the previous chunk.
-    rest: Vec<u8>,
     /// The first command that has failed, and its exit code.
     exited: Option<(String, i32)>,
 }
 
 impl Writer {
-    fn lines(&mut self, chunk: &[u8]) -> Vec<Result<Bytes, BodyError>> {
-        self.rest.extend(chunk);
-        let end = self.rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        let whole: Vec<u8> = self.rest.drain(..end).collect();
-        let messages = |text: &[u8]| match serde_json::from_slice(text) {
-            Ok(event) => self.event(event),
-            Err(why) => {
-                let refusal = serde_json::from_slice::<ErrorBody>(text);
-                let message = refusal.map_or_else(|_unknown| why.to_string(), |it| it.message);
-                vec![self.failure(message)]
-            }
-        };
-        whole.split_inclusive(|byte| *byte == b'\n').flat_map(messages).map(line).collect()
-    }
-
     fn failure(&self, message: String) -> Value {
         let Some((command, code)) = &self.exited else {
             return json!({ "error": message, "errorDetail": { "message": message } });

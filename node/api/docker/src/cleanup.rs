@@ -6,7 +6,9 @@
 use serde_json::json;
 use swarm_model::clock::Clock as _;
 use swarm_model::ingress::INGRESS;
-use swarm_native::types::{ContainerEntry, DiskItem, DiskUsage, DiskUse, ImageEntry, Info};
+use swarm_model::kind::Kind;
+use swarm_native::ObjectEntry;
+use swarm_native::types::{DiskItem, DiskUse, ImageEntry};
 use swarm_net::clock::SystemClock;
 
 use super::call::Call;
@@ -14,8 +16,6 @@ use super::containers::{list, summary};
 use super::error::Error;
 use super::filters::Filters;
 use super::networks::{BRIDGE, name};
-use super::node::path;
-use super::objects::Object;
 use super::reply::{self, Reply};
 use super::version::Version;
 use super::{images, volumes};
@@ -25,10 +25,10 @@ const KEEPS_NAMED_VOLUMES: Version = Version(1, 42);
 
 /// Reports the disk usage of this node.
 pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
-    let images: Vec<ImageEntry> = call.node.get("/v1/images", &[]).await?;
-    let containers: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
-    let volumes: Vec<Object> = call.node.get("/v1/volumes", &[]).await?;
-    let disk: DiskUsage = call.node.get("/v1/system/df", &[]).await?;
+    let images = call.node.ask().images(None).await?;
+    let containers = call.node.ask().containers().await?;
+    let volumes = call.node.ask().objects(Kind::Volume, None).await?;
+    let disk = call.node.ask().disk_usage(DiskUse::ALL.into()).await?;
     let image = |image: &ImageEntry| {
         let (mut it, found) = (images::to_docker(image), disk.item(DiskUse::Images, &image.id));
         it["Size"] = json!(found.map_or(image.size, |it| it.size));
@@ -38,12 +38,12 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
             json!(containers.iter().filter(|it| summary::image(it).1 == image.id).count());
         it
     };
-    let info: Info = call.node.get("/v1/info", &[]).await?;
-    let volume = |volume: &Object| {
+    let info = call.node.ask().info().await?;
+    let volume = |volume: &ObjectEntry| {
         let mut it = volumes::to_docker(volume, &info.data_dir);
         it["UsageData"] = json!({
-            "Size": disk.item(DiskUse::Volumes, &volume.id).map_or(0, |it| it.size),
-            "RefCount": volume.status["Services"].as_array().map_or(0, Vec::len),
+            "Size": disk.item(DiskUse::Volumes, &volume.id.to_string()).map_or(0, |it| it.size),
+            "RefCount": volume.status.as_ref().map_or(0, |it| it.services.len()),
         });
         it
     };
@@ -74,21 +74,20 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
 /// names of the removed objects.
 async fn prune(
     call: &Call,
-    kind: &str,
+    kind: Kind,
     filters: &Filters,
-    wanted: &(dyn Fn(&Object) -> bool + Sync),
+    wanted: &(dyn Fn(&ObjectEntry) -> bool + Sync),
 ) -> Result<Vec<String>, Error> {
     filters.allow(&["label", "label!"])?;
     let mut removed = Vec::new();
-    for object in call.node.get::<Vec<Object>>(&format!("/v1/{kind}"), &[]).await? {
+    for object in call.node.ask().objects(kind, None).await? {
         if !wanted(&object) || !filters.admits_labels(&object.labels()) {
             continue;
         }
+        let (ask, id) = (call.node.ask(), object.id.to_string());
         let deleted = match kind {
-            "volumes" => {
-                call.node.delete(&volumes::local_path(&object.id), &[("prune", "true")]).await
-            }
-            _ => call.node.delete(&path(kind, &object.id), &[]).await,
+            Kind::Volume => ask.remove_local_volume(&id, true).await,
+            _ => ask.remove_object(kind, &id).await.map(drop),
         };
         match deleted {
             Ok(()) => removed.push(object.name().to_owned()),
@@ -106,13 +105,13 @@ pub(crate) async fn networks(call: &Call) -> Result<Reply, Error> {
     let scope = crate::scope::Scope::of(&call.node).await;
     // A namespace also sees the networks of `default` that it may join.
     let is_named = call.node.0.backend().selection().namespace().is_some_and(|it| !it.is_default());
-    let wanted = |network: &Object| {
-        (!is_named || network.spec["Namespace"].is_string())
-            && ![BRIDGE, INGRESS].iter().any(|name| network.spec["Name"] == *name)
+    let wanted = |network: &ObjectEntry| {
+        (!is_named || !network.spec.namespace().is_default())
+            && ![BRIDGE, INGRESS].contains(&network.name())
             && !scope.is_foreign(crate::networks::settings::Declared::of(network).node)
             && until.is_none_or(|until| network.meta.created_at < until)
     };
-    let removed = prune(call, "networks", &filters, &wanted).await?;
+    let removed = prune(call, Kind::Network, &filters, &wanted).await?;
     let removed: Vec<_> = removed.iter().map(|it| name::shown(it)).collect();
     reply::ok(&json!({ "NetworksDeleted": removed }))
 }
@@ -122,16 +121,16 @@ pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let all = filters.take("all").iter().any(|it| matches!(it.as_str(), "true" | "1"))
         || call.version < KEEPS_NAMED_VOLUMES;
-    let info: Info = call.node.get("/v1/info", &[]).await?;
-    let wanted = |volume: &Object| {
+    let info = call.node.ask().info().await?;
+    let wanted = |volume: &ObjectEntry| {
         // As in Docker, a volume with driver options stays: another node would get an empty directory instead.
         volumes::is_local(volume, &info)
-            && volume.spec["FileSystem"].is_null()
-            && (all || volume.spec["Labels"].get(volumes::ANONYMOUS).is_some())
+            && volumes::file_system(volume).is_none()
+            && (all || volume.spec.labels().contains_key(volumes::ANONYMOUS))
     };
     // The editor of a namespace may prune it, but may not measure the disk.
-    let disk: Option<DiskUsage> = call.node.get("/v1/system/df", &[("type", "volumes")]).await.ok();
-    let removed = prune(call, "volumes", &filters, &wanted).await?;
+    let disk = call.node.ask().disk_usage(vec![DiskUse::Volumes]).await.ok();
+    let removed = prune(call, Kind::Volume, &filters, &wanted).await?;
     let sizes = disk.iter().flat_map(|it| &it.groups).flat_map(|group| &group.items);
     let freed: u64 = sizes.filter(|it| removed.contains(&it.name)).map(|it| it.size).sum();
     reply::ok(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": freed }))

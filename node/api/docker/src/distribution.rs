@@ -6,7 +6,7 @@
 
 use http::header::USER_AGENT;
 use serde_json::json;
-use swarm_native::types::ImageName;
+use swarm_native::types::ImageRequest;
 
 use super::call::Call;
 use super::error::Error;
@@ -17,8 +17,9 @@ use super::reply::{self, Reply};
 pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
     let agent = call.headers.get(USER_AGENT).and_then(|it| it.to_str().ok());
     let digest = if agent.is_some_and(|it| it.starts_with("docker-sdk-python/")) {
-        let request = json!({ "Name": name, "Login": logins::sent(&call.headers, name) });
-        call.node.post::<ImageName>("/v1/images/resolve", &[], &request).await?.id
+        let request =
+            ImageRequest { name: name.to_owned(), login: logins::sent(&call.headers, name) };
+        call.node.ask().resolve_image(request).await?.id
     } else {
         String::new()
     };

@@ -50,7 +50,7 @@ impl Error {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by swarm{hint}"))
     }
 
-    /// An internal failure, such as an unreadable response of the native API.
+    /// An internal failure.
     pub(crate) fn internal(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }

@@ -15,7 +15,7 @@ use super::detach::DetachKeys;
 use super::error::Error;
 use super::execs::{Config, Exec};
 use super::reply::{self, Reply};
-use super::session::{self, InputRelay, Streams};
+use super::session::{InputRelay, Streams};
 use super::{canonical, containers};
 
 /// Creates an exec instance for a running container.
@@ -123,8 +123,7 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
         input: streams.stdin,
         container: None,
     };
-    let (input, output) =
-        session::open(&call.node, &format!("/v1/tasks/{task}/exec"), &json!(spec)).await?;
+    let (input, output) = call.node.ask().exec(&task.to_string(), spec).await?.connect()?;
     let (execs, id, alive) = (call.execs.clone(), id.to_owned(), sizes.clone());
     let ended = move |code| drop((execs.with(&id, |exec| exec.exit_code = Some(code)), alive));
     let output = streams.output(output, Box::new(ended));

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_images::Reference;
 use swarm_model::clock::Clock as _;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::Service;
-use swarm_native::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
+use swarm_native::types::{ImageDetails, ImageEntry, ImagesRemoved, TagRequest};
 use swarm_net::clock::SystemClock;
 
 use super::call::Call;
@@ -16,7 +16,7 @@ use super::error::Error;
 use super::events::journal;
 use super::filters::Filters;
 use super::in_use;
-use super::node::{Node, read};
+use super::node::Node;
 use super::reply::{self, Reply};
 use super::version::Version;
 
@@ -38,7 +38,7 @@ pub(crate) fn missing(name: &str) -> impl Fn(Error) -> Error {
 /// # Errors
 /// When no image has this name or id.
 pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error> {
-    node.get("/v1/images/inspect", &[("name", name)]).await.map_err(missing(name))
+    node.ask().image(name).await.map_err(missing(name))
 }
 
 /// The name of an image without its tag and digest.
@@ -98,9 +98,7 @@ async fn filtered(
     native.take("label");
     native.take("label!");
     let mut found = Vec::new();
-    for image in
-        node.get::<Vec<ImageEntry>>("/v1/images", &[("filters", &native.to_text())]).await?
-    {
+    for image in node.ask().images(Some(&native.to_text())).await? {
         // An image from `swarm image import` has no date. Such an image may be new, so `prune` must not treat it
         // as old.
         if until.is_some() && image.created_at.is_none() {
@@ -141,7 +139,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
             keep_tagged_digests(image);
         }
     }
-    found.sort_by_key(|(image, _)| std::cmp::Reverse(image.created_at));
+    found.order_by_key(|(image, _)| std::cmp::Reverse(image.created_at));
     let shown = found.iter().map(|(image, labels)| {
         let mut shown = to_docker(image);
         shown["Labels"] = json!(labels);
@@ -154,7 +152,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 /// Lists the steps that built an image, the newest one first.
 pub(crate) async fn history(call: &Call, name: &str) -> Result<Reply, Error> {
     let image = find(&call.node, name).await?.image;
-    let steps: Vec<ImageStep> = call.node.get("/v1/images/history", &[("name", &image.id)]).await?;
+    let steps = call.node.ask().image_history(&image.id).await?;
     let shown = steps.iter().rev().enumerate().map(|(age, step)| {
         // Only the newest step has an image id, because swarm keeps no intermediate images.
         let (id, tags) =
@@ -230,8 +228,7 @@ fn removals(removed: &ImagesRemoved) -> Vec<Value> {
 /// Removes a tag or an image, and records the events.
 async fn delete(node: &Node, name: &str) -> Result<ImagesRemoved, Error> {
     let id = find(node, name).await.map_or_else(|_unknown| name.to_owned(), |it| it.image.id);
-    let answer = node.send(Method::DELETE, "/v1/images", &[("name", name)], Bytes::new()).await?;
-    let removed: ImagesRemoved = read(answer).await?;
+    let removed = node.ask().remove_image(name).await?;
     for _name in &removed.untagged {
         journal::image(node, "untag", &id, &id).await;
     }
@@ -314,8 +311,7 @@ pub(crate) fn tagged(call: &Call, repository: &str) -> String {
 pub(crate) async fn tag(call: &Call, source: &str) -> Result<Reply, Error> {
     let name = tagged(call, call.query.text("repo").unwrap_or_default());
     let request = TagRequest { source: source.to_owned(), name };
-    let image: ImageEntry =
-        call.node.post("/v1/images/tag", &[], &request).await.map_err(missing(source))?;
+    let image = call.node.ask().tag_image(request.clone()).await.map_err(missing(source))?;
     journal::image(&call.node, "tag", &image.id, &familiar(&request.name)).await;
     Ok(reply::empty(StatusCode::CREATED))
 }

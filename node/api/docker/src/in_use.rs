@@ -2,7 +2,6 @@
 //! the native API call these containers services or tasks.
 
 use swarm_model::service::Service;
-use swarm_native::types::{ContainerEntry, ServiceEntry};
 
 use super::error::Error;
 use super::node::Node;
@@ -21,8 +20,8 @@ pub(crate) async fn explain(
     if error.code != "in_use" {
         return error;
     }
-    let services: Vec<ServiceEntry> = node.get("/v1/services", &[]).await.unwrap_or_default();
-    let here: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await.unwrap_or_default();
+    let services = node.ask().services(None).await.unwrap_or_default();
+    let here = node.ask().containers().await.unwrap_or_default();
     let (mut own, mut others, mut plain) = (Vec::new(), Vec::new(), Vec::new());
     for service in services.iter().map(|it| &it.service).filter(|it| !it.removing && uses(it)) {
         let names = match service.template.standalone() {

@@ -1,44 +1,22 @@
-//! Translates streams of JSON lines, which the native API sends for logs and transfers.
+//! Translates the streams of the native API, such as logs and the progress of transfers.
 
 use bytes::{Bytes, BytesMut};
-use futures::stream::unfold;
-use futures::{Stream, StreamExt as _};
-use http_body_util::BodyExt as _;
-use swarm_native::{Body, BodyError};
+use futures::{Stream, StreamExt as _, future, stream};
+use swarm_native::{BodyError, Lines};
 
-/// Calls `translate` for each line of `body`, and with `None` at the end. Returns the output of `translate` as a
-/// stream.
-pub(crate) fn translated(
-    body: Body,
-    translate: impl FnMut(Option<&[u8]>, &mut BytesMut) + Send + 'static,
+/// Maximum number of items in one piece of a response.
+const ITEMS_AT_ONCE: usize = 64;
+
+/// Calls `translate` with each value or error message, and with `None` at the end. Returns its output.
+pub(crate) fn translated<T: Send + 'static>(
+    lines: Lines<T>,
+    mut translate: impl FnMut(Option<Result<T, String>>, &mut BytesMut) + Send + 'static,
 ) -> impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static {
-    let state = (body.into_data_stream(), BytesMut::new(), translate, false);
-    unfold(state, |(mut body, mut read, mut translate, mut is_over)| async move {
-        while !is_over {
-            let mut out = BytesMut::new();
-            match body.next().await {
-                Some(Ok(more)) => {
-                    read.extend_from_slice(&more);
-                    while let Some(end) = read.iter().position(|byte| *byte == b'\n') {
-                        translate(Some(&read.split_to(end + 1)), &mut out);
-                    }
-                }
-                Some(Err(error)) => return Some((Err(error), (body, read, translate, true))),
-                None => {
-                    is_over = true;
-                    translate(None, &mut out);
-                }
-            }
-            if !out.is_empty() {
-                return Some((Ok(out.freeze()), (body, read, translate, is_over)));
-            }
-        }
-        None
+    let items =
+        lines.0.map(|item| Some(item.map_err(|error| error.message))).chain(stream::iter([None]));
+    items.ready_chunks(ITEMS_AT_ONCE).filter_map(move |items| {
+        let mut out = BytesMut::new();
+        items.into_iter().for_each(|item| translate(item, &mut out));
+        future::ready((!out.is_empty()).then(|| Ok(out.freeze())))
     })
-}
-
-/// The message of an error line.
-pub(crate) fn failure(line: &[u8]) -> String {
-    let error = serde_json::from_slice::<swarm_native::types::ErrorBody>(line);
-    error.map_or_else(|error| error.to_string(), |error| error.message)
 }

@@ -6,9 +6,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::json;
 use swarm_images::Reference;
+use swarm_model::kind::Kind;
 use swarm_model::released_labels::REGISTRY_LABEL;
 use swarm_native::types::RegistryLogin;
 
@@ -71,7 +71,7 @@ pub(crate) async fn check(call: &mut Call) -> Result<Reply, Error> {
         },
         _ => error,
     };
-    call.node.post::<IgnoredAny>("/v1/registries/check", &[], &login).await.map_err(refused)?;
+    call.node.ask().check_login(login.clone()).await.map_err(refused)?;
     reply::ok(&json!({ "Status": "Login Succeeded", "IdentityToken": "" }))
 }
 
@@ -80,8 +80,7 @@ pub(crate) async fn check(call: &mut Call) -> Result<Reply, Error> {
 pub(crate) async fn unshared(call: &Call, image: &str) -> Option<String> {
     let registry = sent(&call.headers, image)?.registry;
     let filters = Filters::one("label", &format!("{REGISTRY_LABEL}={registry}")).to_text();
-    let stored: Vec<IgnoredAny> =
-        call.node.get("/v1/secrets", &[("filters", &filters)]).await.ok()?;
+    let stored = call.node.ask().objects(Kind::Secret, Some(&filters)).await.ok()?;
     stored.is_empty().then(|| {
         format!("other nodes do not get your login: `swarm registry login {registry}` stores it for all of them")
     })

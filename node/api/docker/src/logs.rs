@@ -2,11 +2,11 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::Stream;
-use http::Method;
 use swarm_model::id::ServiceId;
 use swarm_model::units::Timestamp;
-use swarm_native::types::{ErrorBody, LogEntry};
-use swarm_native::{Body, BodyError};
+use swarm_native::types::LogEntry;
+use swarm_native::{BodyError, Lines};
+use swarm_runtime::logs::LogQuery;
 
 use super::call::Call;
 use super::error::Error;
@@ -27,16 +27,6 @@ pub(crate) const STDERR: u8 = 2;
 /// The stream for server errors. Such a frame ends the output.
 const FAILURE: u8 = 3;
 
-/// The source of a log.
-#[derive(Debug)]
-pub(crate) struct Source {
-    /// The path of the log in the native API.
-    pub(crate) path: String,
-    pub(crate) service: ServiceId,
-    /// Whether the tasks have a terminal. Terminal output has no frames.
-    pub(crate) has_terminal: bool,
-}
-
 /// The output format that a client has requested.
 #[derive(Debug, Clone, Copy)]
 struct Format {
@@ -50,7 +40,7 @@ struct Format {
 }
 
 /// Converts a query parameter from Unix seconds or RFC 3339 to RFC 3339. `0` counts as unset.
-pub(crate) fn time_parameter(query: &Query, name: &str) -> Result<Option<String>, Error> {
+pub(crate) fn time_parameter(query: &Query, name: &str) -> Result<Option<Timestamp>, Error> {
     let Some(text) = query.text(name).filter(|text| *text != "0") else { return Ok(None) };
     let (seconds, decimals) = text.split_once('.').unwrap_or((text, ""));
     let millis = format!("{decimals:0<3}").get(..3).and_then(|digits| digits.parse::<u64>().ok());
@@ -61,7 +51,7 @@ pub(crate) fn time_parameter(query: &Query, name: &str) -> Result<Option<String>
         _ => Timestamp::parse_rfc3339(text),
     };
     let time = time.map_err(|error| Error::invalid(format!("parameter {name}: {error}")))?;
-    Ok(Some(time.to_string()))
+    Ok(Some(time))
 }
 
 /// The media type of output.
@@ -69,39 +59,13 @@ pub(crate) fn content_type(version: Version, has_terminal: bool) -> &'static str
     if !has_terminal && version >= WITH_FRAMES { FRAMES } else { RAW }
 }
 
-/// Streams the lines that the query of `call` asks for.
-///
-/// # Errors
-/// When the query is invalid, or the node refuses.
-pub(crate) async fn stream(call: &Call, source: Source) -> Result<Reply, Error> {
-    let query = &call.query;
-    let form = Format {
-        service: source.service,
-        has_frames: !source.has_terminal,
-        stdout: query.flag("stdout"),
-        stderr: query.flag("stderr"),
-        timestamps: query.flag("timestamps"),
-        details: query.flag("details"),
-    };
-    if !form.stdout && !form.stderr {
-        return Err(Error::invalid("Bad parameters: you must choose at least one stream"));
-    }
-    let (since, until) = (time_parameter(query, "since")?, time_parameter(query, "until")?);
-    // Negative numbers mean all lines.
-    let tail = query.text("tail").filter(|tail| !tail.starts_with('-')).unwrap_or("all");
-    let follow = query.flag("follow").to_string();
-    let mut pairs = vec![("follow", follow.as_str()), ("tail", tail)];
-    pairs.extend(since.as_deref().map(|since| ("since", since)));
-    pairs.extend(until.as_deref().map(|until| ("until", until)));
-    let answer = call.node.send(Method::GET, &source.path, &pairs, Bytes::new()).await?;
-    let kind = content_type(call.version, source.has_terminal);
-    Ok(reply::stream(kind, pieces(answer.into_body(), form)))
-}
-
 /// Translates the native stream of JSON lines. If lines are missing, a framed stream ends with an error.
-fn pieces(body: Body, form: Format) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
+fn pieces(
+    lines: Lines<LogEntry>,
+    form: Format,
+) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
     let mut gaps: Vec<String> = Vec::new();
-    translated(body, move |line, out| {
+    translated(lines, move |line, out| {
         let Some(line) = line else {
             if form.has_frames && !gaps.is_empty() {
                 let text = format!("some lines cannot be read: {}", gaps.join("; "));
@@ -109,14 +73,12 @@ fn pieces(body: Body, form: Format) -> impl Stream<Item = Result<Bytes, BodyErro
             }
             return;
         };
-        match serde_json::from_slice::<LogEntry>(line) {
+        match line {
             Ok(LogEntry { error: Some(error), node_hostname, .. }) => {
                 gaps.push(format!("{node_hostname}: {error}"));
             }
             Ok(entry) => form.put(&entry, out),
-            Err(_no_entry) => {
-                gaps.extend(serde_json::from_slice::<ErrorBody>(line).map(|error| error.message));
-            }
+            Err(message) => gaps.push(message),
         }
     })
 }
@@ -163,11 +125,39 @@ pub(crate) fn frame(stream: u8, data: &[u8], out: &mut BytesMut) {
     out.put_slice(data);
 }
 
+/// The lines that a request asks for.
+pub(crate) fn query(query: &Query) -> Result<LogQuery, Error> {
+    if !query.flag("stdout") && !query.flag("stderr") {
+        return Err(Error::invalid("Bad parameters: you must choose at least one stream"));
+    }
+    let (since, until) = (time_parameter(query, "since")?, time_parameter(query, "until")?);
+    // Negative numbers mean all lines.
+    let tail = query.text("tail").filter(|tail| !tail.starts_with('-') && *tail != "all");
+    let invalid = |text| {
+        Error::invalid(format!("parameter tail: \"{text}\" is not a number of lines, or all"))
+    };
+    let tail = tail.map(|text| text.parse().ok().ok_or_else(|| invalid(text))).transpose()?;
+    Ok(LogQuery { since, until, tail, container: None, follow: query.flag("follow") })
+}
+
+/// Responds with the `lines` of a service's tasks.
+pub(crate) fn stream(
+    call: &Call,
+    lines: Lines<LogEntry>,
+    service: ServiceId,
+    has_terminal: bool,
+) -> Reply {
+    let [stdout, stderr, timestamps, details] =
+        ["stdout", "stderr", "timestamps", "details"].map(|name| call.query.flag(name));
+    let form = Format { service, has_frames: !has_terminal, stdout, stderr, timestamps, details };
+    reply::stream(content_type(call.version, has_terminal), pieces(lines, form))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use futures::StreamExt as _;
-    use http_body_util::{BodyExt as _, Full};
+
     use serde_json::json;
 
     fn form() -> Format {
@@ -181,18 +171,18 @@ mod tests {
         }
     }
 
-    fn line(stream: &str, text: &str, error: Option<&str>) -> String {
+    fn line(stream: &str, text: &str, error: Option<&str>) -> LogEntry {
         let entry = json!({
             "At": "2026-01-31T12:00:00Z", "TaskID": "0000000000000000000000007", "TaskName": "web.1",
             "NodeID": "0000000000000000000000003", "NodeHostname": "alpha", "Stream": stream,
             "Line": text, "Error": error,
         });
-        format!("{entry}\n")
+        serde_json::from_value(entry).expect("is an entry")
     }
 
-    async fn read(lines: &[String], form: Format) -> Vec<u8> {
-        let body = Full::new(Bytes::from(lines.concat())).map_err(|never| match never {});
-        let pieces = pieces(body.boxed_unsync(), form).map(|piece| piece.expect("no error"));
+    async fn read(lines: &[LogEntry], form: Format) -> Vec<u8> {
+        let lines = futures::stream::iter(Vec::from(lines)).map(Ok);
+        let pieces = pieces(Lines(lines.boxed()), form).map(|piece| piece.expect("no error"));
         pieces.collect::<Vec<_>>().await.concat()
     }
 
@@ -217,7 +207,7 @@ mod tests {
     fn times_have_the_forms_of_clients() {
         let read =
             |text: &str| time_parameter(&Query::parse(Some(&format!("since={text}"))), "since");
-        let time = |text: &str| Ok(Some(text.to_owned()));
+        let time = |text: &str| Ok(Timestamp::parse_rfc3339(text).ok());
         assert_eq!(read("1.5"), time("1970-01-01T00:00:01.500Z"));
         assert_eq!(read("61.000000001"), time("1970-01-01T00:01:01.000Z"));
         assert_eq!(read("2026-01-31T12:00:00Z"), time("2026-01-31T12:00:00.000Z"));

@@ -8,12 +8,11 @@ use serde_json::{Value, json};
 use swarm_model::id::NodeId;
 use swarm_model::labels::Labelled as _;
 use swarm_model::node::{Availability, Reachability, Role};
-use swarm_native::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate, Written};
+use swarm_native::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate};
 
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
-use super::node::path;
 use super::object_meta::ObjectMeta;
 use super::reply::{self, Reply};
 use super::response_cache::{self, Volatile};
@@ -186,7 +185,7 @@ pub(crate) async fn inspect(call: &Call, node: &str) -> Result<Reply, Error> {
 /// Changes role, availability and labels.
 pub(crate) async fn update(call: &mut Call, node: &str) -> Result<Reply, Error> {
     let NodeSpec { labels, role, availability } = call.body::<NodeSpec>().await?.value;
-    let before: NodeEntry = call.node.get(&path("nodes", node), &[]).await?;
+    let before = call.node.ask().node(node).await?;
     let is_gone = |key: &&String| !labels.contains_key(*key);
     let update = NodeUpdate {
         role: Some(role).filter(|it| !(before.node.is_witness() && *it == Role::Worker)),
@@ -197,14 +196,12 @@ pub(crate) async fn update(call: &mut Call, node: &str) -> Result<Reply, Error> 
         drain_deadline_ms: None,
     };
     let version = call.query.version()?;
-    let target = format!("{}/update", path("nodes", node));
-    let _done: Written = call.node.post(&target, &[("version", version)], &update).await?;
+    call.node.ask().update_node(node, Some(version), update).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
 /// Removes a node.
 pub(crate) async fn remove(call: &Call, node: &str) -> Result<Reply, Error> {
-    let force = call.query.flag("force").to_string();
-    call.node.delete(&path("nodes", node), &[("force", &force)]).await?;
+    call.node.ask().remove_node(node, call.query.flag("force")).await?;
     Ok(reply::empty(StatusCode::OK))
 }

@@ -6,57 +6,31 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use swarm_model::config::TEMPLATE_DRIVER;
-use swarm_model::meta::Meta;
-use swarm_model::released_labels::REGISTRY_LABEL;
-use swarm_model::released_labels::TEMPLATE_LABEL;
-use swarm_model::subnet::Subnet;
-use swarm_native::types::{ApplyAnswer, NetworkAddresses, ObjectChange, Written};
+use swarm_model::config::{ConfigSpec, Data, TEMPLATE_DRIVER};
+use swarm_model::kind::Kind;
+use swarm_model::labels::Labels;
+use swarm_model::object::{Declaration, ObjectSpec};
+use swarm_model::released_labels::{REGISTRY_LABEL, TEMPLATE_LABEL};
+use swarm_model::secret::SecretSpec;
+use swarm_native::types::{ApplyRequest, ObjectChange};
+use swarm_native::{ApplyOptions, ObjectEntry};
 
 use super::call::Call;
 use super::cluster::record;
 use super::error::Error;
 use super::filters::Filters;
-use super::node::{Node, path};
+use super::node::Node;
 use super::reply::{self, Reply};
 
-/// A secret, config, network or volume in the form of the native API.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Object {
-    #[serde(rename = "ID")]
-    pub(crate) id: String,
-    pub(crate) meta: Meta,
-    pub(crate) spec: Value,
-    /// Only for volumes.
-    #[serde(default)]
-    pub(crate) status: Value,
-    /// Only for networks.
-    #[serde(default)]
-    pub(crate) addresses: Option<NetworkAddresses>,
-    /// Only for networks with IPv6.
-    #[serde(default, rename = "IPv6Subnet")]
-    pub(crate) ipv6_subnet: Option<String>,
+/// The IPv6 address of the container that has `ipv4` in `network`, and the length of its prefix.
+pub(crate) fn ipv6_address(network: &ObjectEntry, ipv4: Ipv4Addr) -> Option<(Ipv6Addr, u8)> {
+    ipv6_in(network.ipv6_subnet.as_deref()?, ipv4)
 }
 
-impl Object {
-    pub(crate) fn name(&self) -> &str {
-        self.spec["Name"].as_str().unwrap_or_default()
-    }
-
-    pub(crate) fn labels(&self) -> BTreeMap<String, String> {
-        serde_json::from_value(self.spec["Labels"].clone()).unwrap_or_default()
-    }
-
-    /// The subnet of a network.
-    pub(crate) fn subnet(&self) -> Option<Subnet> {
-        self.addresses.as_ref().map(|addresses| addresses.subnet)
-    }
-
-    /// The IPv6 address that corresponds to `ipv4` in this network, and the prefix length of the IPv6 subnet.
-    pub(crate) fn ipv6_address(&self, ipv4: Ipv4Addr) -> Option<(Ipv6Addr, u8)> {
-        ipv6_in(self.ipv6_subnet.as_deref()?, ipv4)
-    }
+/// Checks the values that a client has given for a native spec.
+pub(crate) fn parse<S: Declaration>(fields: &Value) -> Result<ObjectSpec, Error> {
+    let spec = swarm_native::json::from_value::<S>(fields);
+    spec.map(S::into).map_err(|error| Error::invalid(format!("the request's body: {error}")))
 }
 
 /// The IPv6 address in `subnet` that has `ipv4` as its last 32 bits, and the prefix length.
@@ -88,7 +62,7 @@ struct Templating {
 
 impl Spec {
     /// The body for the native API.
-    fn into_native(mut self, kind: &str) -> Result<Value, Error> {
+    fn into_native(mut self, kind: Kind) -> Result<ObjectSpec, Error> {
         if !self.driver.is_null() {
             return Err(Error::unsupported(
                 "a driver for secrets",
@@ -96,7 +70,7 @@ impl Spec {
             ));
         }
         if let Some(Templating { name }) = self.templating {
-            if kind != "configs" || name != TEMPLATE_DRIVER {
+            if kind != Kind::Config || name != TEMPLATE_DRIVER {
                 let hint = ": only configs can be templates, with the driver golang";
                 return Err(Error::unsupported("this template driver", hint));
             }
@@ -106,12 +80,18 @@ impl Spec {
         if let Some(data) = self.data {
             native["Data"] = data.into();
         }
-        Ok(native)
+        if kind == Kind::Config {
+            parse::<ConfigSpec>(&native)
+        } else {
+            parse::<SecretSpec>(&native)
+        }
     }
 }
 
-fn to_docker(object: &Object) -> Value {
-    let (mut spec, mut labels) = (object.spec.clone(), object.labels());
+fn to_docker(object: &ObjectEntry) -> Value {
+    let mut spec =
+        object.spec.serialize_untagged(serde_json::value::Serializer).unwrap_or_default();
+    let mut labels = object.labels();
     if let Some(driver) = labels.remove(TEMPLATE_LABEL) {
         spec["Templating"] = json!({ "Name": driver });
         spec["Labels"] = json!(labels);
@@ -127,74 +107,80 @@ fn to_docker(object: &Object) -> Value {
 
 /// Whether lists show a secret or config with this spec. The cluster's own settings are left out, because clean-up
 /// scripts remove everything that is listed and that no service refers to.
-fn is_listed(spec: &Value) -> bool {
-    [record::LABEL, REGISTRY_LABEL].into_iter().all(|label| spec["Labels"].get(label).is_none())
+fn is_listed(labels: &Labels) -> bool {
+    [record::LABEL, REGISTRY_LABEL].into_iter().all(|label| !labels.contains_key(label))
 }
 
 /// Lists secrets or configs.
-pub(crate) async fn list(call: &Call, kind: &str) -> Result<Reply, Error> {
+pub(crate) async fn list(call: &Call, kind: Kind) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
-    let target = format!("/v1/{kind}");
-    let objects: Vec<Object> = call.node.get(&target, &[("filters", &filters)]).await?;
-    let objects = objects.iter().filter(|it| is_listed(&it.spec));
+    let objects = call.node.ask().objects(kind, Some(&filters)).await?;
+    let objects = objects.iter().filter(|it| is_listed(&it.labels()));
     reply::ok(&objects.map(to_docker).collect::<Vec<_>>())
 }
 
 /// Shows one secret or config.
-pub(crate) async fn inspect(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
-    let object: Object = call.node.get(&path(kind, name), &[]).await?;
+pub(crate) async fn inspect(call: &Call, kind: Kind, name: &str) -> Result<Reply, Error> {
+    let object = call.node.ask().object(kind, name).await?;
     reply::ok(&to_docker(&object))
 }
 
 /// Creates a secret or config.
-pub(crate) async fn create(call: &mut Call, kind: &str) -> Result<Reply, Error> {
+pub(crate) async fn create(call: &mut Call, kind: Kind) -> Result<Reply, Error> {
     let spec = call.body::<Spec>().await?.value.into_native(kind)?;
-    let done: Written = call.node.post(&format!("/v1/{kind}/create"), &[], &spec).await?;
+    let done = call.node.ask().create_object(kind, spec).await?;
     reply::json(StatusCode::CREATED, &json!({ "ID": done.id }))
 }
 
 /// Whether `data` differs from the content of the secret or config `before`.
-async fn is_other(node: &Node, kind: &str, before: &Object, data: &Value) -> Result<bool, Error> {
-    if kind == "configs" {
-        return Ok(data.as_str() != Some(before.spec["Data"].as_str().unwrap_or_default()));
-    }
+async fn is_other(node: &Node, before: &ObjectSpec, data: &Data) -> Result<bool, Error> {
+    let Some(secret) = SecretSpec::of(before) else { return Ok(content(before) != *data) };
     // Only the leader can compare the content of a secret, so a dry run of `apply` asks the leader.
-    let mut secret = before.spec.clone();
-    secret["Data"] = data.clone();
-    let request = json!({ "Secrets": [secret] });
-    let plan: ApplyAnswer = node.post("/v1/apply", &[("dry-run", "true")], &request).await?;
+    let secrets = vec![SecretSpec { data: data.clone(), ..secret.clone() }];
+    let plan = node
+        .ask()
+        .apply(ApplyOptions::dry_run(), ApplyRequest { secrets, ..Default::default() })
+        .await?;
     Ok(plan.objects.iter().any(|it| it.change != ObjectChange::Unchanged))
 }
 
 /// Changes the labels. As in Docker, a change of the content is refused. Docker's clients cannot move a service to
 /// a new version of the content, so the service's tasks would silently keep the old version.
-pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Reply, Error> {
-    let version = call.query.version()?.to_owned();
-    let mut spec = call.body::<Spec>().await?.value.into_native(kind)?;
-    let target = path(kind, name);
-    let before: Object = call.node.get(&target, &[]).await?;
-    if spec["Data"].as_str().is_none_or(str::is_empty) {
-        spec["Data"] = before.spec.get("Data").cloned().unwrap_or_else(|| "".into());
-    } else if is_other(&call.node, kind, &before, &spec["Data"]).await? {
+pub(crate) async fn update(call: &mut Call, kind: Kind, name: &str) -> Result<Reply, Error> {
+    let version = call.query.version()?;
+    let mut wanted = call.body::<Spec>().await?.value;
+    wanted.data.get_or_insert_default();
+    let mut spec = wanted.into_native(kind)?;
+    let before = call.node.ask().object(kind, name).await?;
+    if content(&spec).is_empty() {
+        // The node keeps the content of a secret by itself.
+        if let ObjectSpec::Config(config) = &mut spec {
+            config.data = content(&before.spec);
+        }
+    } else if is_other(&call.node, &before.spec, &content(&spec)).await? {
         let name = before.name();
         return Err(Error::invalid(format!(
             "only updates to Labels are allowed, but the content of {name} differs: give the new content \
              another name, or use `swarm stack deploy`"
         )));
     }
-    let target = format!("{target}/update");
-    let _done: Written = call.node.post(&target, &[("version", &version)], &spec).await?;
+    call.node.ask().update_object(kind, name, Some(version), spec).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
 /// Removes a secret or config.
-pub(crate) async fn remove(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
+pub(crate) async fn remove(call: &Call, kind: Kind, name: &str) -> Result<Reply, Error> {
     // Docker refuses the removal of an object that is in use as an invalid request.
-    call.node.delete(&path(kind, name), &[]).await.map_err(|error| match error.code.as_str() {
+    call.node.ask().remove_object(kind, name).await.map_err(|error| match error.code.as_str() {
         "in_use" => Error::invalid(error.message),
         _ => error,
     })?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
+}
+
+fn content(spec: &ObjectSpec) -> Data {
+    let of_config = ConfigSpec::of(spec).map(|it| &it.data);
+    of_config.or(SecretSpec::of(spec).map(|it| &it.data)).cloned().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -203,9 +189,9 @@ mod tests {
 
     #[test]
     fn registry_logins_and_mirrors_are_not_listed() {
-        let check = |label: &str| is_listed(&json!({ "Labels": { label: "host:5000" } }));
+        let check = |label: &str| is_listed(&[(label.to_owned(), "host:5000".to_owned())].into());
         assert_eq!([REGISTRY_LABEL, record::LABEL, "team"].map(check), [false, false, true]);
-        assert!(is_listed(&json!({ "Name": "registry-password" })));
+        assert!(is_listed(&Labels::new()));
     }
 
     #[test]

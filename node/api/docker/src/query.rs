@@ -1,5 +1,6 @@
 //! The query of a request. Unknown parameters are ignored.
 
+use swarm_model::meta::Version;
 use swarm_model::percent::decode_query;
 use swarm_runtime::chunk::Size;
 
@@ -49,9 +50,12 @@ impl Query {
     ///
     /// # Errors
     /// When the version is missing or not a number.
-    pub(crate) fn version(&self) -> Result<&str, Error> {
+    pub(crate) fn version(&self) -> Result<Version, Error> {
         let given = self.text("version").filter(|text| text.bytes().all(|it| it.is_ascii_digit()));
-        given.ok_or_else(|| Error::invalid("the parameter version is missing, or is not a number"))
+        given
+            .and_then(|text| text.parse().ok())
+            .map(Version)
+            .ok_or_else(|| Error::invalid("the parameter version is missing, or is not a number"))
     }
 }
 
@@ -64,7 +68,7 @@ mod tests {
         let query = Query::parse(Some("a=1&b=true&c=True&d=0&e=False&f=&g&version=12"));
         let set = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| query.flag(name));
         assert_eq!(set, [true, true, true, false, false, false, false, false]);
-        assert_eq!(query.version().ok(), Some("12"));
+        assert_eq!(query.version().ok(), Some(Version(12)));
         assert!(Query::parse(None).version().is_err());
     }
 }

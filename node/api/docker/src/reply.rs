@@ -10,7 +10,7 @@ use hyper::body::Frame;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
-use swarm_native::{Body, BodyError};
+use swarm_native::{Archive, Body, BodyError};
 
 use super::error::Error;
 
@@ -70,4 +70,9 @@ pub(crate) fn stream(
 pub(crate) fn refusal(error: &Error) -> Reply {
     let body = json!({ "message": error.message }).to_string();
     with_body(error.status, "application/json", body)
+}
+
+/// A response with a tar archive.
+pub(crate) fn tar(archive: Archive) -> Reply {
+    stream("application/x-tar", archive.into_data_stream().map(|piece| Ok(piece?)))
 }

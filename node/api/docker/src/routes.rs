@@ -7,6 +7,7 @@ use hyper::body::Incoming;
 use swarm_access::Need::{self, AnyOf, Login, Right};
 use swarm_access::Selection;
 use swarm_access::resources::*;
+use swarm_model::kind::Kind;
 use swarm_native::Native;
 
 use super::call::Call;
@@ -15,8 +16,10 @@ use super::containers::{archive, create, layer, lifecycle, list, one_off, stream
 use super::error::Error;
 use super::execs::Execs;
 use super::reply::{self, Reply};
-use super::{build, cleanup, distribution, events, exec, images, logins, transfers};
-use super::{networks, nodes, objects, services, system, tasks, volumes};
+use super::{
+    build, cleanup, distribution, events, exec, images, logins, networks, nodes, objects, services,
+    system, tasks, transfers, volumes,
+};
 
 /// Hints for unsupported routes, by the first path segment.
 const HINTS: &[(&str, &str)] =
@@ -82,16 +85,16 @@ static ROUTES: &[Route] = routes! { |call, name|
     GET "tasks", Right(LIST, TASKS) => tasks::list(call);
     GET "tasks/*", Right(GET, TASKS) => tasks::inspect(call, name);
     GET "tasks/*/logs", Right(GET, LOGS) => tasks::logs(call, name);
-    GET "configs", Right(LIST, CONFIGS) => objects::list(call, "configs");
-    POST "configs/create", Right(CREATE, CONFIGS) => objects::create(call, "configs");
-    GET "configs/*", Right(GET, CONFIGS) => objects::inspect(call, "configs", name);
-    POST "configs/*/update", Right(UPDATE, CONFIGS) => objects::update(call, "configs", name);
-    DELETE "configs/*", Right(DELETE, CONFIGS) => objects::remove(call, "configs", name);
-    GET "secrets", Right(LIST, SECRETS) => objects::list(call, "secrets");
-    POST "secrets/create", Right(CREATE, SECRETS) => objects::create(call, "secrets");
-    GET "secrets/*", Right(GET, SECRETS) => objects::inspect(call, "secrets", name);
-    POST "secrets/*/update", Right(UPDATE, SECRETS) => objects::update(call, "secrets", name);
-    DELETE "secrets/*", Right(DELETE, SECRETS) => objects::remove(call, "secrets", name);
+    GET "configs", Right(LIST, CONFIGS) => objects::list(call, Kind::Config);
+    POST "configs/create", Right(CREATE, CONFIGS) => objects::create(call, Kind::Config);
+    GET "configs/*", Right(GET, CONFIGS) => objects::inspect(call, Kind::Config, name);
+    POST "configs/*/update", Right(UPDATE, CONFIGS) => objects::update(call, Kind::Config, name);
+    DELETE "configs/*", Right(DELETE, CONFIGS) => objects::remove(call, Kind::Config, name);
+    GET "secrets", Right(LIST, SECRETS) => objects::list(call, Kind::Secret);
+    POST "secrets/create", Right(CREATE, SECRETS) => objects::create(call, Kind::Secret);
+    GET "secrets/*", Right(GET, SECRETS) => objects::inspect(call, Kind::Secret, name);
+    POST "secrets/*/update", Right(UPDATE, SECRETS) => objects::update(call, Kind::Secret, name);
+    DELETE "secrets/*", Right(DELETE, SECRETS) => objects::remove(call, Kind::Secret, name);
     GET "networks", Right(LIST, NETWORKS) => networks::list(call);
     POST "networks/create", Right(CREATE, NETWORKS) => networks::create(call);
     POST "networks/prune", Right(DELETE, NETWORKS) => cleanup::networks(call);

@@ -6,23 +6,23 @@ use serde_json::{Value, json};
 use swarm_access::Action;
 use swarm_access::resources::{SERVICES, UPDATE};
 use swarm_model::history::{Cause, History};
-use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::id::ServiceId;
+use swarm_model::kind::Kind;
 use swarm_model::service;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_native::types::{ServiceEntry, UpdateStatus, Written};
+use swarm_native::types::{ServiceEntry, UpdateStatus};
 
 use super::attachments::{VirtualIp, virtual_ips};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
-use super::logins;
-use super::logs::{self, Source};
-use super::node::{Node, path};
+use super::node::Node;
 use super::object_meta::ObjectMeta;
 use super::reply::{self, Reply};
 use super::response_cache::{self, Volatile};
 use super::spec::{self, Networks, Request, ServiceSpec, round_trip, stored};
+use super::{logins, logs};
 
 /// A service in Docker's form.
 #[derive(Debug, Serialize)]
@@ -208,33 +208,19 @@ async fn networks(
             networks.insert(target, (known.network, known.name.clone()));
             continue;
         }
-        let path = super::networks::name::own_path(&super::scope::Scope::of(node).await, &target);
-        let found: Value = node.get(&path, &[]).await?;
-        let id: Option<ObjectId> = found["ID"].as_str().and_then(|id| id.parse().ok());
-        let name = found["Spec"]["Name"].as_str().unwrap_or(&target).to_owned();
-        networks.insert(target, (id.unwrap_or_default(), name));
+        let own = super::networks::name::own(&super::scope::Scope::of(node).await, &target);
+        let found = node.ask().object(Kind::Network, &own).await?;
+        networks.insert(target, (found.id, found.name().to_owned()));
     }
     Ok(networks)
-}
-
-/// Sends a spec to the node. Returns the service's id, and `warnings` with the node's warnings appended.
-async fn store(
-    call: &Call,
-    target: &str,
-    query: &[(&str, &str)],
-    spec: &service::ServiceSpec,
-    mut warnings: Vec<String>,
-) -> Result<(String, Vec<String>), Error> {
-    let done: Written = call.node.post(target, query, spec).await?;
-    warnings.extend(done.warnings);
-    Ok((done.id, warnings))
 }
 
 /// Creates a service.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let (spec, warnings) = requested(call, None).await?;
-    let (id, warnings) = store(call, "/v1/services/create", &[], &spec, warnings).await?;
-    reply::json(StatusCode::CREATED, &json!({ "ID": id, "Warnings": warnings }))
+    let done = call.node.ask().create_service(spec).await?;
+    let warnings = [warnings, done.warnings].concat();
+    reply::json(StatusCode::CREATED, &json!({ "ID": done.id, "Warnings": warnings }))
 }
 
 /// Refuses to roll back a service whose failed update is rolled back already.
@@ -254,16 +240,13 @@ async fn check_rollback(node: &Node, service: &str) -> Result<(), Error> {
 
 /// Updates a service, or rolls it back to its previous spec.
 pub(crate) async fn update(call: &mut Call, service: &str) -> Result<Reply, Error> {
-    let version = call.query.version()?.to_owned();
-    let query = [("version", version.as_str())];
-    let target = path("services", service);
+    let version = Some(call.query.version()?);
     if call.query.text("rollback") == Some("previous") {
         check_rollback(&call.node, service).await?;
-        let rollback = format!("{target}/rollback");
-        let done: Written = call.node.post(&rollback, &query, &()).await?;
+        let done = call.node.ask().roll_back(service, version, None).await?;
         return reply::ok(&json!({ "Warnings": done.warnings }));
     }
-    let before: ServiceEntry = call.node.get(&target, &[]).await?;
+    let before = call.node.ask().service(service).await?;
     let before = &*before.service.spec;
     let (mut spec, warnings) = requested(call, Some(before)).await?;
     if !call.node.0.backend().rights().allows(&Action::new(
@@ -273,27 +256,26 @@ pub(crate) async fn update(call: &mut Call, service: &str) -> Result<Reply, Erro
     )) {
         round_trip::keep_record(before, &mut spec);
     }
-    let (_id, warnings) = store(call, &format!("{target}/update"), &query, &spec, warnings).await?;
+    // Docker's spec has neither field.
+    spec.failover.clone_from(&before.failover);
+    spec.ipv4_only_ports.clone_from(&before.ipv4_only_ports);
+    let done = call.node.ask().update_service(service, version, spec.into()).await?;
+    let warnings = [warnings, done.warnings].concat();
     reply::ok(&json!({ "Warnings": warnings }))
 }
 
 /// Removes a service.
 pub(crate) async fn remove(call: &Call, service: &str) -> Result<Reply, Error> {
-    call.node.delete(&path("services", service), &[]).await?;
+    call.node.ask().remove_service(service).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
 /// Streams the output of a service's tasks.
 pub(crate) async fn logs(call: &Call, service: &str) -> Result<Reply, Error> {
-    let target = path("services", service);
-    let entry: ServiceEntry = call.node.get(&target, &[]).await?;
+    let entry = call.node.ask().service(service).await?;
     let container = entry.service.template.runtime.container();
-    let source = Source {
-        path: format!("{target}/logs"),
-        service: entry.service.id,
-        has_terminal: container.is_some_and(|container| container.tty),
-    };
-    logs::stream(call, source).await
+    let lines = call.node.ask().service_logs(service, logs::query(&call.query)?, None).await?;
+    Ok(logs::stream(call, lines, entry.service.id, container.is_some_and(|it| it.tty)))
 }
 
 #[cfg(test)]

@@ -1,64 +1,23 @@
-//! Opens sessions of the native API, and relays them to clients of Docker's API. A session is an upgraded HTTP
-//! connection that carries the input and output of `exec`, `attach` or `cp` as chunks.
+//! Relays sessions to clients of Docker's API. A session carries the input and output of `exec`, `attach` or `cp`
+//! as chunks.
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
-use http::{HeaderValue, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1::handshake;
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
-use serde_json::Value;
-use swarm_native::PROTOCOL;
-use swarm_native::types::ErrorBody;
-use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, DATA_MAX, Ended, Size};
-use tokio::io::{AsyncRead, AsyncReadExt as _, ReadHalf, WriteHalf, split};
+use http::{HeaderValue, StatusCode, header};
+use swarm_native::{SessionInput, SessionOutput};
+use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended, Size};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::watch;
 
 use super::call::Call;
 use super::detach::DetachKeys;
-use super::error::Error;
 use super::logs::{STDERR, STDOUT, content_type, frame};
-use super::node::Node;
 use super::reply::{self, Reply};
 use super::upgraded;
 
-type Io = TokioIo<Upgraded>;
-/// The writing half of a session.
-pub(crate) type Input = ChunkWriter<WriteHalf<Io>>;
-/// The reading half of a session. The session stays open until both halves are dropped.
-pub(crate) type Output = ChunkReader<ReadHalf<Io>>;
-
-/// Opens a session.
-///
-/// # Errors
-/// When the node refuses.
-pub(crate) async fn open(node: &Node, path: &str, body: &Value) -> Result<(Input, Output), Error> {
-    let failed = |error: hyper::Error| Error::internal(error.to_string());
-    let stream = node.0.connect().map_err(|error| Error::internal(error.to_string()))?;
-    let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(failed)?;
-    node.0.spawn("inner api client", connection.with_upgrades().map(drop).boxed());
-    let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-    let request = Request::post(path)
-        .header(header::HOST, "swarm")
-        .header(header::CONNECTION, "upgrade")
-        .header(header::UPGRADE, PROTOCOL)
-        .body(Full::new(body));
-    let request = request.map_err(|error| Error::internal(error.to_string()))?;
-    let answer = sender.send_request(request).await.map_err(failed)?;
-    let status = answer.status();
-    if status == StatusCode::SWITCHING_PROTOCOLS {
-        let (from, to) = split(TokioIo::new(hyper::upgrade::on(answer).await.map_err(failed)?));
-        return Ok((ChunkWriter::new(to), ChunkReader::new(from, &[])));
-    }
-    let body = answer.into_body().collect().await.map_err(failed)?.to_bytes();
-    let refusal = serde_json::from_slice::<ErrorBody>(&body);
-    Err(refusal.map_or_else(|it| Error::internal(it.to_string()), |it| Error::native(status, it)))
-}
-
 /// The next chunk. If the session breaks, returns a final chunk with exit code 1.
-pub(crate) async fn next(from: &mut Output) -> Chunk {
+pub(crate) async fn next(from: &mut SessionOutput) -> Chunk {
     let lost = || Ended { code: 1, message: "the session with the container was lost".to_owned() };
     from.next().await.ok().flatten().unwrap_or_else(|| Chunk::Ended(lost()))
 }
@@ -78,7 +37,7 @@ impl Streams {
     /// stream ends.
     pub(crate) fn output(
         self,
-        from: Output,
+        from: SessionOutput,
         ended: Box<dyn FnOnce(u8) + Send>,
     ) -> BoxStream<'static, Bytes> {
         let pieces = stream::unfold(Some((from, ended)), move |state| async move {
@@ -162,7 +121,7 @@ impl Streams {
 /// Forwards a client's input and terminal size to a program.
 #[derive(Debug)]
 pub(crate) struct InputRelay {
-    pub(crate) to: Input,
+    pub(crate) to: SessionInput,
     /// The sizes of the client's terminal.
     pub(crate) sizes: watch::Receiver<Size>,
     pub(crate) keys: DetachKeys,

@@ -2,8 +2,9 @@
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
+use swarm_model::kind::Kind;
 use swarm_model::node::{Node, Role};
-use swarm_native::types::{ContainerEntry, ContainerState, ImageEntry, Info, NodeEntry};
+use swarm_native::types::{ContainerState, Info, NodeEntry};
 use swarm_runtime::cgroup::Features;
 
 use super::call::Call;
@@ -11,7 +12,6 @@ use super::cluster::handlers::describe;
 use super::cluster::record::{Stored, is_inactive};
 use super::error::Error;
 use super::networks;
-use super::objects::Object;
 use super::reply::{self, Reply};
 use super::version::{ENGINE, NEWEST, OLDEST};
 
@@ -26,7 +26,7 @@ pub(crate) fn architecture() -> &'static str {
 
 /// Tells clients which API version to use, and whether this node is a manager.
 pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
-    let info: Info = call.node.get("/v1/info", &[]).await?;
+    let info = call.node.ask().info().await?;
     let role = match info.control_available {
         true if is_inactive(&call.node).await => "inactive",
         true => "active/manager",
@@ -52,7 +52,7 @@ pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
 
 /// The versions of the API and of the daemon.
 pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
-    let info: Info = call.node.get("/v1/info", &[]).await?;
+    let info = call.node.ask().info().await?;
     reply::ok(&version_fields(&info.version))
 }
 
@@ -109,8 +109,8 @@ fn swarm(info: &Info, nodes: &[NodeEntry], settings: Option<Value>) -> Value {
 /// Describes this node as a Docker engine.
 pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
-    let info: Info = node.get("/v1/info", &[]).await?;
-    let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
+    let info = node.ask().info().await?;
+    let nodes = node.ask().nodes(None).await?;
     // The argument `true` allows a stale read. This is enough: if there is a quorum, listing the nodes has already
     // brought the replica up to date.
     let stored = Stored::read(node, true).await?;
@@ -118,16 +118,16 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         true => no_swarm(),
         false => swarm(&info, &nodes, describe(node, &info, &stored).await.ok()),
     };
-    let containers: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
+    let containers = node.ask().containers().await?;
     // An error counts as an empty list, because a node that cannot use its disk has no images.
-    let images: Vec<ImageEntry> = node.get("/v1/images", &[]).await.unwrap_or_default();
+    let images = node.ask().images(None).await.unwrap_or_default();
     let running = containers.iter().filter(|it| it.state == ContainerState::Running).count();
     let stopped = containers.len() - running;
     let own: Option<&Node> = nodes.iter().find(|entry| entry.is_self).map(|entry| &entry.node);
     let resources = own.map(|node| node.description.resources.clone()).unwrap_or_default();
     let labels = own.map(|node| &node.description.labels).into_iter().flatten();
     let labels: Vec<String> = labels.map(|(key, value)| format!("{key}={value}")).collect();
-    let all: Vec<Object> = node.get("/v1/networks", &[]).await.unwrap_or_default();
+    let all = node.ask().objects(Kind::Network, None).await.unwrap_or_default();
     let mut warnings = stored.record.warnings();
     warnings.extend(all.iter().flat_map(networks::warnings));
     reply::ok(&with_limits(json!({

@@ -14,14 +14,12 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_native::types::TaskEntry;
 
 use super::attachments::{Attachment, Attachments};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
-use super::logs::{self, Source};
-use super::node::path;
+use super::logs;
 use super::object_meta::{Index, ObjectMeta};
 use super::reply::{self, Reply};
 use super::response_cache::{self, Volatile};
@@ -211,15 +209,11 @@ pub(crate) async fn inspect(call: &Call, task: &str) -> Result<Reply, Error> {
 
 /// Streams the output of a task.
 pub(crate) async fn logs(call: &Call, task: &str) -> Result<Reply, Error> {
-    let target = path("tasks", task);
-    let entry: TaskEntry = call.node.get(&target, &[]).await?;
+    let entry = call.node.ask().task(task).await?;
     let container = entry.task.template.runtime.container();
-    let source = Source {
-        path: format!("{target}/logs"),
-        service: entry.task.service,
-        has_terminal: container.is_some_and(|container| container.tty),
-    };
-    logs::stream(call, source).await
+    let lines =
+        call.node.ask().task_logs(task, logs::query(&call.query)?, None, false, None).await?;
+    Ok(logs::stream(call, lines, entry.task.service, container.is_some_and(|it| it.tty)))
 }
 
 #[cfg(test)]

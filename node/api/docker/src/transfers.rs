@@ -2,23 +2,22 @@
 //!
 //! A pull or a push uses the login that the client sends. If the client sends none, the cluster's logins are used.
 
-use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
-use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use swarm_images::Reference;
-use swarm_native::types::{ImageEntry, ImageLine, ImageName};
+use swarm_native::Archive;
+use swarm_native::types::{ImageLine, ImageName, ImageRequest};
 use tokio::sync::watch;
 
 use super::call::Call;
 use super::error::Error;
 use super::events::journal;
 use super::images::{familiar, find, missing, tagged};
-use super::lines::{failure, translated};
+use super::lines::translated;
 use super::logins;
-use super::node::{Node, Pairs, read};
+use super::node::Node;
 use super::reply::{self, Reply};
 
 /// Pulls an image, or imports one from the body.
@@ -51,7 +50,7 @@ pub(crate) async fn push(call: &Call, name: &str) -> Result<Reply, Error> {
     if !matches!(Reference::split(&name), (_, None, None)) {
         return push_one(call.node.clone(), call.headers.clone(), name).await;
     }
-    let images: Vec<ImageEntry> = call.node.get("/v1/images", &[]).await?;
+    let images = call.node.ask().images(None).await?;
     let mut known = Vec::new();
     for image in images {
         known.extend(image.repo_tags);
@@ -91,11 +90,9 @@ fn error_line(Error { message, .. }: Error) -> Reply {
 }
 
 async fn push_one(node: Node, headers: HeaderMap, name: String) -> Result<Reply, Error> {
-    let manifest = format!("/v1/images/blobs/{}", find(&node, &name).await?.image.id);
-    let manifest = node.send(Method::GET, &manifest, &[], Bytes::new()).await.ok();
-    let size =
-        manifest.and_then(|it| it.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok());
-    transfer(&node, &headers, Transfer::Push { size: size.unwrap_or_default() }, name).await
+    let manifest = find(&node, &name).await?.image.id;
+    let size = node.ask().blob(&manifest).await.map_or(0, |(size, _content)| size);
+    transfer(&node, &headers, Transfer::Push { size }, name).await
 }
 
 /// The direction of a transfer.
@@ -114,20 +111,18 @@ async fn transfer(
     transfer: Transfer,
     name: String,
 ) -> Result<Reply, Error> {
-    let body =
-        Bytes::from(json!({ "Name": name, "Login": logins::sent(headers, &name) }).to_string());
-    let (path, query): (_, Pairs<'_>) = match transfer {
-        Transfer::Pull => ("/v1/images/pull", &[("fresh", "true")]),
-        Transfer::Push { .. } => ("/v1/images/push", &[]),
-    };
+    let wanted = ImageRequest { name: name.clone(), login: logins::sent(headers, &name) };
     let old_id = match transfer {
         Transfer::Pull => find(node, &name).await.ok().map(|it| it.image.id),
         Transfer::Push { .. } => None,
     };
-    let answer = node.send(Method::POST, path, query, body).await?;
+    let lines = match transfer {
+        Transfer::Pull => node.ask().pull_image(true, wanted).await?,
+        Transfer::Push { .. } => node.ask().push_image(wanted).await?,
+    };
     let (done, is_done) = watch::channel(false);
-    let messages = translated(answer.into_body(), move |line, out| {
-        if let Some(Ok(ImageLine::Done(_))) = line.map(serde_json::from_slice) {
+    let messages = translated(lines, move |line, out| {
+        if let Some(Ok(ImageLine::Done(_))) = line {
             done.send_replace(true);
         }
         let lines =
@@ -146,9 +141,13 @@ async fn transfer(
 }
 
 /// Translates a progress line into Docker's messages. `old_id` is the image that had the name before a pull.
-fn progress(line: &[u8], transfer: Transfer, old_id: Option<&str>) -> Vec<Value> {
+fn progress(
+    line: Result<ImageLine, String>,
+    transfer: Transfer,
+    old_id: Option<&str>,
+) -> Vec<Value> {
     let is_pull = transfer == Transfer::Pull;
-    match serde_json::from_slice::<ImageLine>(line) {
+    match line {
         Ok(ImageLine::Progress(part)) => {
             let id: String = part.part.trim_start_matches("sha256:").chars().take(12).collect();
             vec![match (part.done < part.size, is_pull) {
@@ -181,8 +180,7 @@ fn progress(line: &[u8], transfer: Transfer, old_id: Option<&str>) -> Vec<Value>
             ];
             warning.into_iter().chain(done).collect()
         }
-        Err(_no_line) => {
-            let message = failure(line);
+        Err(message) => {
             vec![json!({ "errorDetail": { "message": message }, "error": message })]
         }
     }
@@ -228,11 +226,10 @@ async fn import(call: &mut Call) -> Result<Reply, Error> {
     let name = call.query.text("repo").map(|repository| tagged(call, repository));
     let name = name
         .ok_or_else(|| Error::unsupported("an import without a name", ": add REPOSITORY[:TAG]"))?;
-    let (config, archive) =
-        (import_config(&call.query.texts("changes"))?.to_string(), call.take_body());
-    let query = [("name", &*name), ("config", &*config), ("dated", "true")];
-    let image: ImageName =
-        read(call.node.stream(Method::POST, "/v1/images/import", &query, archive).await?).await?;
+    let config = serde_json::from_value(import_config(&call.query.texts("changes"))?);
+    let config = config.map_err(|error| Error::invalid(format!("parameter changes: {error}")))?;
+    let image =
+        call.node.ask().import_image(&name, config, true, Archive::new(call.take_body())).await?;
     Ok(reply::with_body(
         StatusCode::OK,
         "application/json",
@@ -243,12 +240,8 @@ async fn import(call: &mut Call) -> Result<Reply, Error> {
 /// Loads the images of an archive.
 pub(crate) async fn load(call: &mut Call) -> Result<Reply, Error> {
     let archive = call.take_body();
-    let images: Vec<ImageName> = match call
-        .node
-        .stream(Method::POST, "/v1/images/load", &[], archive)
-        .await
-    {
-        Ok(answer) => read(answer).await?,
+    let images = match call.node.ask().load_images(Archive::new(archive)).await {
+        Ok(images) => images,
         // Clients expect an invalid archive to be reported in the stream of messages, not by the HTTP status.
         Err(Error { status: StatusCode::BAD_REQUEST, message, .. }) => {
             let line = json!({ "errorDetail": { "message": message }, "error": message });
@@ -272,16 +265,17 @@ pub(crate) async fn load(call: &mut Call) -> Result<Reply, Error> {
 
 /// Sends images as an archive.
 pub(crate) async fn save(call: &Call, names: &[&str]) -> Result<Reply, Error> {
-    let query: Vec<_> = names.iter().map(|name| ("name", *name)).collect();
-    call.node
-        .send(Method::GET, "/v1/images/save", &query, Bytes::new())
-        .await
-        .map_err(missing(&names.join(" or ")))
+    let archive = call.node.ask().save_images(names.to_vec()).await;
+    archive.map(reply::tar).map_err(missing(&names.join(" or ")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn progress(line: &[u8], transfer: Transfer, old_id: Option<&str>) -> Vec<Value> {
+        super::progress(Ok(serde_json::from_slice(line).expect("is a line")), transfer, old_id)
+    }
 
     #[test]
     fn transfers_are_told_in_dockers_lines() {
@@ -292,9 +286,7 @@ mod tests {
             "progressDetail": { "current": 1, "total": 2 },
         });
         assert_eq!(progress(part, Transfer::Pull, None), [expected]);
-        let failed =
-            &progress(br#"{"Message":"no such image","Code":"not_found"}"#, Transfer::Pull, None)
-                [0];
+        let failed = &super::progress(Err("no such image".into()), Transfer::Pull, None)[0];
         assert_eq!([&failed["errorDetail"]["message"], &failed["error"]], ["no such image"; 2]);
         assert_eq!(
             progress(br#"{"Name":"app:1","ID":"sha256:1"}"#, Transfer::Pull, None)[0]["status"],

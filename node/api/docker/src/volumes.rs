@@ -6,18 +6,21 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::file_system::FileSystem;
+use swarm_model::kind::Kind;
+use swarm_model::object::Declaration as _;
 use swarm_model::service::Service;
-use swarm_model::volume::LOCAL;
-use swarm_native::types::{Info, Written};
+use swarm_model::volume::{LOCAL, VolumeSpec};
+use swarm_native::ObjectEntry;
+use swarm_native::types::{Info, VolumeStatus};
 
 use super::body::is_set;
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
 use super::in_use;
-use super::node::{Node, path};
-use super::objects::Object;
+use super::node::Node;
 use super::reply::{self, Reply};
+use crate::objects;
 
 /// The label of anonymous volumes, whose names are generated.
 pub(crate) const ANONYMOUS: &str = "com.docker.volume.anonymous";
@@ -38,7 +41,7 @@ struct Spec {
 /// # Errors
 /// When the node refuses.
 pub(crate) async fn data_dir(node: &Node) -> Result<String, Error> {
-    Ok(node.get::<Info>("/v1/info", &[]).await?.data_dir)
+    Ok(node.ask().info().await?.data_dir)
 }
 
 /// The directory that holds the data of the volume `id` on this node.
@@ -54,17 +57,17 @@ pub(crate) fn mountpoint(data_dir: &str, id: &str, is_mounted: bool) -> String {
 
 /// A volume in Docker's form. `Mountpoint` is set even before the directory exists, because scripts would treat an
 /// empty path as `/`.
-pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
-    let file_system = FileSystem::deserialize(&object.spec["FileSystem"]).unwrap_or_default();
+pub(crate) fn to_docker(object: &ObjectEntry, data_dir: &str) -> Value {
+    let (file_system, status) = (file_system(object), object.status.as_ref());
     json!({
-        "Name": object.spec["Name"],
+        "Name": object.name(),
         "Driver": "local",
-        "Mountpoint": mountpoint(data_dir, &object.id, !object.spec["FileSystem"].is_null()),
+        "Mountpoint": mountpoint(data_dir, &object.id.to_string(), file_system.is_some()),
         "CreatedAt": object.meta.created_at,
-        "Status": { "Nodes": object.status["Nodes"], "Services": object.status["Services"] },
-        "Labels": object.spec["Labels"],
+        "Status": { "Nodes": status.map(|it| &it.nodes), "Services": status.map(|it| &it.services) },
+        "Labels": object.labels(),
         "Scope": "local",
-        "Options": file_system.to_driver(),
+        "Options": file_system.cloned().unwrap_or_default().to_driver(),
     })
 }
 
@@ -73,11 +76,10 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let [drivers, dangling] = ["driver", "dangling"].map(|key| filters.take(key));
     let filters = filters.to_text();
-    let volumes: Vec<Object> = call.node.get("/v1/volumes", &[("filters", &filters)]).await?;
-    let info: Info = call.node.get("/v1/info", &[]).await?;
-    let is_free = |volume: &Object| {
-        volume.status["Services"].as_array().is_none_or(Vec::is_empty)
-            && volume.status["ClaimedBy"].is_null()
+    let volumes = call.node.ask().objects(Kind::Volume, Some(&filters)).await?;
+    let info = call.node.ask().info().await?;
+    let is_free = |volume: &ObjectEntry| {
+        volume.status.as_ref().is_none_or(|it| it.services.is_empty() && it.claimed_by.is_none())
     };
     let wanted = volumes.iter().filter(|volume| {
         let free = [is_free(volume).to_string(), u8::from(is_free(volume)).to_string()];
@@ -99,7 +101,7 @@ fn missing(volume: &str, error: Error) -> Error {
 
 /// Shows one volume.
 pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
-    let found = call.node.get::<Object>(&path("volumes", volume), &[]).await;
+    let found = call.node.ask().object(Kind::Volume, volume).await;
     let object = found.map_err(|error| missing(volume, error))?;
     reply::ok(&to_docker(&object, &data_dir(&call.node).await?))
 }
@@ -127,12 +129,13 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         "Driver": spec.driver,
         "FileSystem": file_system,
     });
-    match call.node.post::<Written>("/v1/volumes/create", &[], &native).await {
+    match call.node.ask().create_object(Kind::Volume, objects::parse::<VolumeSpec>(&native)?).await
+    {
         Err(error) if error.code != "name_taken" => return Err(error),
         _created => {}
     }
-    let object: Object = call.node.get(&path("volumes", &spec.name), &[]).await?;
-    if file_system.is_some_and(|wanted| json!(wanted) != object.spec["FileSystem"]) {
+    let object = call.node.ask().object(Kind::Volume, &spec.name).await?;
+    if file_system.is_some_and(|wanted| self::file_system(&object) != Some(&wanted)) {
         return Err(Error::conflict(format!(
             "volume {} exists in the cluster with other driver options: use another name, or remove it on all \
              nodes with `swarm volume rm`",
@@ -144,22 +147,14 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
 
 /// Whether a volume is shown on this node: it is not being removed, and its data are on this node or on no node
 /// yet.
-pub(crate) fn is_local(volume: &Object, info: &Info) -> bool {
-    let nodes = volume.status["Nodes"].as_array().map_or(&[][..], Vec::as_slice);
-    let here = json!(info.node_id);
-    volume.status["Removing"] != true
-        && (nodes.is_empty() || nodes.iter().any(|node| node["ID"] == here))
-}
-
-/// The native API path for removing a volume from this node. A request to this path never deletes the data on
-/// other nodes.
-pub(crate) fn local_path(volume: &str) -> String {
-    path("volumes", volume) + "/local"
+pub(crate) fn is_local(volume: &ObjectEntry, info: &Info) -> bool {
+    let Some(VolumeStatus { nodes, removing, .. }) = &volume.status else { return true };
+    !removing && (nodes.is_empty() || nodes.iter().any(|node| node.id == info.node_id))
 }
 
 /// Removes a volume from this node. With `force`, a missing volume is not an error.
 pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
-    match call.node.delete(&local_path(volume), &[]).await {
+    match call.node.ask().remove_local_volume(volume, false).await {
         Err(error) if !(error.is_not_found() && call.query.flag("force")) => {
             // The node's message names the users of its own data. Those on other nodes do not prevent the removal.
             let message = error.message.clone();
@@ -173,4 +168,9 @@ pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
         }
         _removed => Ok(reply::empty(StatusCode::NO_CONTENT)),
     }
+}
+
+/// What a volume mounts, if it is no plain directory.
+pub(crate) fn file_system(volume: &ObjectEntry) -> Option<&FileSystem> {
+    VolumeSpec::of(&volume.spec)?.file_system.as_ref()
 }

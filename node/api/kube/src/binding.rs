@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_model::feature::Feature;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::{Resource, ResourceKey, ResourceSpec};
 use swarm_model::view::View;
 
@@ -167,7 +168,7 @@ pub(crate) fn bind(
     let has_volume = keys.iter().any(|it| it.kind == VOLUME);
     let mut claims: Vec<_> =
         keys.iter().filter(|it| it.kind == CLAIM).map(|it| (it, name(before, it))).collect();
-    claims.sort_by_key(|(key, kept)| {
+    claims.order_by_key(|(key, kept)| {
         (kept.is_none(), after.get(key).is_none_or(|it| asked(&it).is_none()))
     });
     let mut changed = Vec::new();

@@ -7,10 +7,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use swarm_manifest::tree::{Node, Value};
+use swarm_model::ordering::IntoMap as _;
 
 use crate::finding::Finding;
-use crate::names::Key;
-use crate::names::Names as _;
+use crate::names::{Key, Names as _};
 use crate::object::{Object, field};
 
 const FINDINGS_MAX: usize = 10_000;
@@ -133,7 +133,7 @@ impl<'a> Cursor<'a> {
             .fields()
             .into_iter()
             .map(|(name, at)| (name.to_owned(), at.str().to_owned()))
-            .collect()
+            .into_map()
     }
 
     /// A whole number. 0644 is octal, because Kubernetes reads YAML 1.1.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarm_model::name::Name;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::secret::{ANY_REGISTRY, SecretSpec};
 use swarm_model::view::View;
 
@@ -52,7 +53,7 @@ pub(crate) fn contents<'a>(view: &View, root: &Cursor<'a>) -> BTreeMap<&'a str, 
             true => (key, Content::Secret(root.key().part(view, key))),
             false => (key, Content::Plain(bytes)),
         };
-    bytes(root).into_iter().map(content).collect()
+    bytes(root).into_iter().map(content).into_map()
 }
 
 /// Translates a Kubernetes Secret into native secrets, one for each key with a non-empty value.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::resource::ResourceKey;
 use swarm_model::tenant::{Amounts, Level, NamespaceSpec};
 use swarm_model::units::{Bytes, MilliCpu};
@@ -31,9 +32,9 @@ pub fn namespace_settings<'a>(
     written: impl Iterator<Item = (&'a ResourceKey, Option<&'a str>)>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<[NamespaceSpec; 2]>, String> {
-    let written: BTreeMap<_, _> = written
+    let written = written
         .filter(|it| matches!(&*it.0.kind, "Namespace" | "ResourceQuota" | "LimitRange"))
-        .collect();
+        .into_map();
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
     let mut all = BTreeMap::<Namespace, [NamespaceSpec; 2]>::new();
     for (key, body) in &written {
@@ -186,7 +187,7 @@ pub fn quota_status(quota: &Value, view: &View, namespace: &Namespace) -> Value 
     let all = view.quota_used(namespace);
     let count = |kind| view.resources.of_kind(kind, Some(namespace.as_str())).count().to_string();
     let keys = quota["spec"]["hard"].as_object().into_iter().flat_map(Map::keys);
-    let used: BTreeMap<_, _> =
-        keys.filter_map(|it| Some((it, used(it, all).or(counted_kind(it).map(count))?))).collect();
+    let used =
+        keys.filter_map(|it| Some((it, used(it, all).or(counted_kind(it).map(count))?))).into_map();
     json!({"hard": quota["spec"]["hard"], "used": used})
 }

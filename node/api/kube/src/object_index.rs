@@ -11,6 +11,7 @@ use swarm_model::edit::Query;
 use swarm_model::kind::{Declaration as _, Kind};
 use swarm_model::name::Name;
 use swarm_model::namespace::Home;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::resource::{Resource, Resources};
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
@@ -18,10 +19,11 @@ use swarm_model::volume::VolumeSpec;
 
 use crate::cursor::Cursor;
 use crate::finding::{Finding, MISSING};
-pub(crate) use crate::kinds::WORKLOADS;
 use crate::links;
 use crate::names::{Key, Names as _};
 use crate::object::{self, Object};
+
+pub(crate) use crate::kinds::WORKLOADS;
 pub(crate) use crate::pod_template::{pod_labels, template};
 
 /// What a translation has read of the cluster.
@@ -121,7 +123,7 @@ impl<'a> ObjectIndex<'a> {
     ) -> Vec<Cursor<'_>> {
         let labels = labels.into_iter().map(Some).chain([None]);
         let found = labels.flat_map(|label| self.linked(&links::selects(namespace, label)));
-        found.map(|it| (it.key().clone(), it)).collect::<BTreeMap<_, _>>().into_values().collect()
+        found.map(|it| (it.key().clone(), it)).into_map().into_values().collect()
     }
 
     /// The object of this kind that the field `name` refers to. If the object is missing and not optional, records

@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_model::edit::EDITS_MAX;
-use swarm_model::edit::Query;
+use swarm_model::edit::{EDITS_MAX, Query};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::released_labels::SET_LABEL;
 use swarm_model::resource::{Resource, ResourceSpec};
 use swarm_model::service::ServiceSpec;
@@ -19,17 +19,16 @@ use swarm_model::view::View;
 
 use crate::cursor::Cursor;
 use crate::finding::{Finding, MISSING};
-use crate::names::Key;
-use crate::names::Names as _;
+use crate::names::{Key, Names as _};
 use crate::native::Native;
 use crate::object::Object;
 use crate::object_index::{ObjectIndex, WORKLOADS};
-use crate::ownership::Ownership;
-use crate::record::OBJECT_BYTES_MAX;
+use crate::ownership::{self, Ownership};
+use crate::record::{self, OBJECT_BYTES_MAX};
 use crate::state::{Changes, Request};
-use crate::{affected, floating, links, ownership, retention};
 use crate::{
-    check, claim, data, dependents, history, holds, immutable, record, scaling, service, workload,
+    affected, check, claim, data, dependents, floating, history, holds, immutable, links,
+    retention, scaling, service, workload,
 };
 
 /// Maximum number of objects in a request. Most objects need two edits: the record and one native object.
@@ -56,7 +55,7 @@ pub fn translate(request: &Request, view: &View) -> Result<Changes, Vec<Finding>
 pub fn without_address(view: &View) -> Vec<Key> {
     let world = ObjectIndex::new(view);
     let mut all = floating::waiting(view, world.of_kind("Service", None));
-    all.sort_by_key(|it| it.get("spec.loadBalancerIP").non_empty().is_none());
+    all.order_by_key(|it| it.get("spec.loadBalancerIP").non_empty().is_none());
     all.iter().map(|it| it.key().clone()).collect()
 }
 

@@ -6,14 +6,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use swarm_data::volume_users::{services, uses_data};
 use swarm_kube::dormant::{self, WHEN_DELETED};
 use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
-use swarm_model::kind::Declaration as _;
-use swarm_model::kind::ObjectSpec;
+use swarm_model::kind::{Declaration as _, Kind, ObjectSpec};
+use swarm_model::meta::Revision;
 use swarm_model::object::Object;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
@@ -203,7 +202,7 @@ async fn of_claim(
         check_unused(target, snapshot, volume, None)?;
         let data = snapshot.view.volume_data.get(&volume.id);
         for home in data.into_iter().flat_map(|it| it.nodes.keys()) {
-            delete_data(node, volume, *home, "").await?;
+            delete_data(node, volume, *home, None, false).await?;
         }
         let spec = VolumeSpec::of(&volume.spec).filter(|it| it.released_at.is_some());
         let volumes =
@@ -239,8 +238,7 @@ async fn of_member(
         snapshot.view.volume_data.get(&volume.id).and_then(|it| it.home(member.slot))
     {
         let keep = is_retained(snapshot, volume);
-        let part = format!("&slot={}&keep={keep}", member.slot);
-        delete_data(node, volume, home, &part).await?;
+        delete_data(node, volume, home, Some(member.slot), keep).await?;
         if keep {
             return Ok(vec![format!(
                 "the files of the claim stay in the volume {}, as retained-{}-NUMBER, because {RETAINED}",
@@ -260,8 +258,11 @@ async fn of_member(
         return Ok(vec![stay(volume, "it has files that belong to no claim")]);
     }
     // If this request fails, only an empty volume is left behind, and `swarm volume prune` can remove it.
-    let path = format!("/v1/volumes/{}?if-revision={}", volume.id, after.revision);
-    node.send(Method::DELETE, &path, Bytes::new()).await.ok();
+    node.ask()
+        .if_revision(Revision(after.revision))
+        .remove_object(Kind::Volume, &volume.id.to_string())
+        .await
+        .ok();
     Ok(Vec::new())
 }
 
@@ -301,11 +302,11 @@ async fn delete_data(
     node: Option<&Node>,
     volume: &Object,
     home: NodeId,
-    part: &str,
+    slot: Option<u32>,
+    keep: bool,
 ) -> Result<(), Error> {
     let Some(node) = node else { return Ok(()) };
-    let path = format!("/v1/volumes/{}/data?node={home}{part}", volume.id);
-    node.send(Method::DELETE, &path, Bytes::new()).await.map(drop)
+    node.ask().delete_volume_data(&volume.id.to_string(), &home.to_string(), slot, keep).await
 }
 
 fn released(volume: &Object, now: &str) -> ObjectSpec {

@@ -7,16 +7,13 @@ use http::{Method, StatusCode};
 use serde_json::Value;
 use swarm_model::amendment::Amend;
 use swarm_model::service::{ServiceMode, ServiceSpec};
-use swarm_native::types::{ServiceEntry, Written};
 
-use crate::amend;
 use crate::body_fields::Sent;
 use crate::call::Call;
-use crate::node::{bytes, parse};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::show;
 use crate::snapshot::{Record, Snapshot};
+use crate::{amend, show};
 
 /// Handles a request to change an object that no user has applied. Returns `None` for all other objects, and for
 /// the deletion of a claim, which is handled elsewhere.
@@ -102,16 +99,14 @@ async fn scale(
     if !call.get("dryRun").is_empty() {
         return Ok(reply::ok(&scale));
     }
-    let path = format!("/v1/services/{}", record.id);
-    let ServiceEntry { service, .. } = parse(&call.node.get(&path).await?)?;
+    let id = record.id.to_string();
+    let service = call.node.ask().service(&id).await?.service;
     let spec = ServiceSpec {
         mode: ServiceMode::Replicated { replicas },
         ..ServiceSpec::clone(&service.spec)
     };
-    let body = serde_json::to_vec(&spec).map_err(Error::internal)?;
-    let path = format!("{path}/update?version={}", service.meta.version);
-    let written: Written =
-        parse(&bytes(call.node.send(Method::POST, &path, body.into()).await?).await?)?;
+    let written =
+        call.node.ask().update_service(&id, Some(service.meta.version), spec.into()).await?;
     scale["metadata"]["resourceVersion"] = written.version.to_string().into();
     Ok(reply::warned(reply::ok(&scale), &written.warnings))
 }

@@ -1,11 +1,11 @@
 //! Evicts and deletes pods. For a workload's pod, the task is stopped, and a new task takes its slot.
 
-use bytes::Bytes;
 use futures::FutureExt as _;
 use http::{Method, StatusCode};
 use serde_json::json;
 use swarm_model::amendment::Amend;
 use swarm_model::task_template::STOP_GRACE_MAX_MS;
+use swarm_native::Replacement;
 
 use crate::body_fields::Sent;
 use crate::budget::Count;
@@ -58,7 +58,8 @@ pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>
     }
     let warnings = deletion::admit(call, target, &pod.object).boxed().await?;
     set_grace(call, &pod, &options).await?;
-    stop(call, &pod, &options, &format!("force={}", options.grace_ms == Some(0))).await?;
+    let how = Replacement { is_forced: options.grace_ms == Some(0), ..Default::default() };
+    stop(call, &pod, &options, how).await?;
     let after = Located::read(&call.node, target).await?.filter(|it| it.task.id == pod.task.id);
     Ok(Some(reply::warned(
         reply::ok(&call.node.shown("Pod", after.unwrap_or(pod).object)),
@@ -106,7 +107,8 @@ pub(crate) async fn evict(mut call: Call, target: Target) -> Result<Reply, Error
         write::answer(&call, Target { part: String::new(), ..target }).boxed().await?;
     } else {
         // The minimum of the service also holds against an eviction through another manager.
-        let stopped = stop(&call, &pod, &options, "keep-available=true").await;
+        let how = Replacement { keeps_available: true, ..Default::default() };
+        let stopped = stop(&call, &pod, &options, how).await;
         stopped.map_err(|it| {
             if it.code == StatusCode::CONFLICT { over_budget(&it.message) } else { it }
         })?;
@@ -143,14 +145,17 @@ fn over_budget(cause: &str) -> Error {
 }
 
 /// Stops the task of a workload's pod, or removes the ended task of a job.
-async fn stop(call: &Call, pod: &Located, options: &Options, query: &str) -> Result<(), Error> {
-    let (id, is_dry) = (pod.task.id, options.is_dry);
-    let (method, path) = match pod.task.status.state.is_terminal() && pod.task.slot.run().is_some()
-    {
-        true => (Method::DELETE, format!("/v1/tasks/{id}?dry-run={is_dry}")),
-        false => (Method::POST, format!("/v1/tasks/{id}/replace?dry-run={is_dry}&{query}")),
+async fn stop(
+    call: &Call,
+    pod: &Located,
+    options: &Options,
+    how: Replacement,
+) -> Result<(), Error> {
+    let (id, is_dry) = (pod.task.id.to_string(), options.is_dry);
+    match pod.task.status.state.is_terminal() && pod.task.slot.run().is_some() {
+        true => call.node.ask().remove_task(&id, is_dry).await?,
+        false => call.node.ask().replace_task(&id, Replacement { is_dry, ..how }).await?,
     };
-    call.node.send(method, &path, Bytes::new()).await?;
     if !is_dry {
         crate::orphans::tidy(&call.node, pod.task.service).boxed().await;
     }

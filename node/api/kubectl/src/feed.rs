@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::ResourceKey;
 use swarm_native::Reading;
 
@@ -113,7 +114,7 @@ impl Feed {
         };
         let mut new: Vec<Arc<Item>> = drafts.into_iter().filter_map(item).collect();
         // All nodes report the removals of one revision in the same order.
-        new.sort_by(|one, other| one.key.cmp(&other.key));
+        new.order_by(|one, other| one.key.cmp(&other.key));
         new.shrink_to_fit();
         for old in self.rendered.remove(source).unwrap_or_default() {
             if new.binary_search_by(|it| it.key.cmp(&old.key)).is_err() {
@@ -208,7 +209,7 @@ impl Feed {
         let mut all: Vec<Arc<Item>> = kept.map(|it| it.1.clone()).collect();
         if !undone.is_empty() {
             all.extend(undone.range::<&str, _>(keys).filter_map(|it| it.1.cloned()));
-            all.sort_by(|one, other| one.key.cmp(&other.key));
+            all.order_by(|one, other| one.key.cmp(&other.key));
         }
         Some(all)
     }

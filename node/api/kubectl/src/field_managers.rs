@@ -1,10 +1,9 @@
 //! Field managers: which client has set which field of an object, as in `metadata.managedFields`. Pure.
 
-use std::collections::BTreeMap;
-
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 use swarm_kube::{HIDDEN, LAST_APPLIED};
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 
 use crate::field_set::Set;
 use crate::fields;
@@ -56,7 +55,7 @@ fn entries(object: &Value) -> Vec<Entry> {
 /// Writes the entries into an object, in the order of Kubernetes.
 fn store(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|it| !it.fields.is_empty());
-    entries.sort_by(|one, other| {
+    entries.order_by(|one, other| {
         let [one, other] = [one, other].map(|it| (!it.manager.applies, &it.time, &it.manager));
         one.cmp(&other)
     });
@@ -211,9 +210,7 @@ pub(crate) fn untyped(why: &str) -> Error {
 /// Whether two objects have the same managers, apart from their times.
 pub(crate) fn are_same(one: &Value, other: &Value) -> bool {
     let [one, other] = [one, other].map(|object| {
-        BTreeMap::from_iter(
-            entries(object).into_iter().map(|it| ((it.manager, it.version), it.fields)),
-        )
+        entries(object).into_iter().map(|it| ((it.manager, it.version), it.fields)).into_map()
     });
     one == other
 }
@@ -244,7 +241,7 @@ fn set_by_copy(shape: Shape<'_>, copy: &str, old: &Value) -> Set {
 
 /// Refuses an apply that changes the fields of other managers, with the same text as in Kubernetes.
 fn check_conflicts(others: &mut [Entry], changed: &Set) -> Result<(), Error> {
-    others.sort_by(|one, other| one.manager.cmp(&other.manager));
+    others.order_by(|one, other| one.manager.cmp(&other.manager));
     let (mut causes, mut lines) = (Vec::new(), Vec::new());
     for Entry { manager, version, fields, .. } in others {
         let (mut who, mut paths) = (format!("{:?}", manager.name), Vec::new());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
+use swarm_model::ordering::IntoMap as _;
 
 use crate::field_set::{Set, describe};
 use crate::shape::{List, Shape};
@@ -40,7 +41,7 @@ fn key(keys: &[(&str, Option<Value>)], item: &Value) -> String {
 }
 
 fn by_step<'v>(shape: Shape<'_>, value: &'v Value) -> BTreeMap<String, &'v Value> {
-    parts(shape, value).into_iter().flatten().map(|(step, _, it)| (step, it)).collect()
+    parts(shape, value).into_iter().flatten().map(|(step, _, it)| (step, it)).into_map()
 }
 
 /// Copies a value, and replaces each part with the result of `change`. `None` removes the part.
@@ -113,7 +114,7 @@ pub(crate) fn merge(shape: Shape<'_>, old: &Value, applied: &Value) -> Value {
         (Value::Array(items), Value::Array(_)) => {
             // The applied items keep their order. Any other item stays after the item that preceded it.
             let mut followers: BTreeMap<&str, Vec<Value>> =
-                given.iter().map(|it| (it.0.as_str(), Vec::new())).collect();
+                given.iter().map(|it| (it.0.as_str(), Vec::new())).into_map();
             let mut predecessor = "";
             for (step, _, item) in &before {
                 match followers.contains_key(step.as_str()) {

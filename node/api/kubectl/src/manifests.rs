@@ -10,6 +10,7 @@ use serde_json::Value;
 use swarm_gate::Pass;
 use swarm_kube::{Object, Request};
 use swarm_model::meta::Meta;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::{Resource as Record, ResourceKey};
 use swarm_model::view::View;
 use swarm_native::{Native, Reviewed, Reviewer};
@@ -94,7 +95,7 @@ impl Review {
     }
 
     async fn admit_all(&mut self, request: &mut Request) -> Result<(), Error> {
-        request.objects.sort_by_key(|it| !is_rule(&it.key));
+        request.objects.order_by_key(|it| !is_rule(&it.key));
         let (mut code, mut lines) = (StatusCode::BAD_REQUEST, Vec::new());
         for object in &mut request.objects {
             let Err(error) = self.admit(object).boxed().await else { continue };

@@ -1,17 +1,15 @@
 //! `metrics.k8s.io`: the CPU and memory use of pods and nodes, from the nodes' newest samples.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::id::NodeId;
 use swarm_model::node::Reachability;
+use swarm_model::ordering::IntoMap as _;
 use swarm_native::types::UsageReport;
 use swarm_net::clock::SystemClock;
 
 use crate::call::Call;
 use crate::filter::Filter;
-use crate::node::parse;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
@@ -27,10 +25,10 @@ const WINDOW: &str = "10s";
 /// When `target` names one object and that object has no metrics, or when the native API refuses a request.
 pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error> {
     let (filter, kind) = (Filter::of(call, target)?, target.resource.kind());
-    let used: UsageReport = parse(&call.node.get("/v1/usage").await?)?;
+    let used = call.node.ask().usage().await?;
     let snapshot = Snapshot::within(&call.node, &target.namespace).await?;
     let (tasks, now) = (pods::tasks(&snapshot), SystemClock.now().to_string());
-    let by_task: BTreeMap<_, _> = used.tasks.iter().map(|it| (it.task, it)).collect();
+    let by_task = used.tasks.iter().map(|it| (it.task, it)).into_map();
     let metrics = |object: &Value| {
         let text = |name: &str| object["metadata"][name].as_str().unwrap_or_default().to_owned();
         let mut metrics = json!({

@@ -1,18 +1,14 @@
-//! Requests to the native API.
+//! Calls to the native API.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::{Bytes, BytesMut};
-use futures::Stream;
-use http::{Method, Request, StatusCode};
-use http_body_util::{BodyExt as _, Full};
+use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use swarm_native::types::ErrorBody;
-use swarm_native::{Body, Native, Reading, json};
+use swarm_native::{Native, Operations, Reading, json};
 
-use crate::reply::{Error, Reply};
+use crate::reply::Error;
 
 /// A client for the native API of the node that serves the request. Each request has its own client, whose
 /// clones share the flag of [`Self::is_stale`].
@@ -63,70 +59,21 @@ impl Node {
         self.1.load(Ordering::Relaxed)
     }
 
-    /// Sends a request; returns the response if it is successful.
-    ///
-    /// # Errors
-    /// When the node refuses.
-    pub(crate) async fn send(
-        &self,
-        method: Method,
-        target: &str,
-        body: Bytes,
-    ) -> Result<Reply, Error> {
-        let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
-        let request = Request::builder().method(method).uri(target).body(body);
-        let answer = self.0.call(request.map_err(Error::internal)?).await;
-        let code = match answer.status() {
-            code if code.is_success() => return Ok(answer),
+    /// Prepares the call of an operation.
+    pub(crate) fn ask(&self) -> Operations<Error> {
+        self.0.operations(|refusal| match refusal.status {
             // kubectl would take a 404 to mean that the requested object is missing, but the 404 may be about
             // another object, such as an image.
-            StatusCode::NOT_FOUND => StatusCode::BAD_REQUEST,
-            code => code,
-        };
-        Err(Error::new(code, parse::<ErrorBody>(&bytes(answer).await?)?.message))
-    }
-
-    /// Sends a GET request, and returns the response without reading its body.
-    ///
-    /// # Errors
-    /// When the node refuses.
-    pub(crate) async fn open(&self, target: &str) -> Result<Reply, Error> {
-        self.send(Method::GET, target, Bytes::new()).await
-    }
-
-    /// Sends a GET request, and returns the whole body of the response.
-    ///
-    /// # Errors
-    /// When the node refuses.
-    pub(crate) async fn get(&self, target: &str) -> Result<Bytes, Error> {
-        bytes(self.open(target).await?).await
+            StatusCode::NOT_FOUND => Error::bad(refusal.body.message),
+            _ => refusal.into(),
+        })
     }
 }
 
-/// The body of a response.
-///
-/// # Errors
-/// When the body ends early.
-pub(crate) async fn bytes(answer: Reply) -> Result<Bytes, Error> {
-    Ok(answer.into_body().collect().await.map_err(Error::internal)?.to_bytes())
-}
-
-/// Parses a response of the native API.
+/// Parses the JSON of a webhook.
 ///
 /// # Errors
 /// When the body does not deserialize to `T`.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     json::from_slice(body).map_err(Error::internal)
-}
-
-/// The lines of a body as they arrive.
-pub(crate) fn lines(body: Body) -> impl Stream<Item = BytesMut> + Send {
-    futures::stream::unfold((body, BytesMut::new()), async |(mut body, mut buffer)| {
-        loop {
-            if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
-                return Some((buffer.split_to(end + 1), (body, buffer)));
-            }
-            buffer.extend(body.frame().await?.ok()?.into_data());
-        }
-    })
 }

@@ -53,8 +53,7 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
             continue;
         }
         if !is_dry && update != NodeUpdate::default() {
-            let body = serde_json::to_vec(&update).map_err(Error::internal)?;
-            call.node.send(Method::POST, &format!("/v1/nodes/{id}/update"), body.into()).await?;
+            call.node.ask().update_node(&id.to_string(), None, update).await?;
         }
         let after = show::find(&Snapshot::about(&call.node, &Method::GET, target).await?.0, target);
         return Ok(reply::warned(reply::ok(&after.filter(|_| !is_dry).unwrap_or(new)), &warnings));

@@ -158,8 +158,10 @@ mod tests {
     #[tokio::test]
     async fn the_schemas_say_what_each_field_does() {
         let reply = answer(Resource::all_built_in().collect(), &["v3", "api", "v1"], "").unwrap();
-        let document: Value =
-            serde_json::from_slice(&crate::node::bytes(reply).await.unwrap()).unwrap();
+        let document: Value = serde_json::from_slice(
+            &http_body_util::BodyExt::collect(reply).await.unwrap().to_bytes(),
+        )
+        .unwrap();
         let about = |path: &str| {
             let pod = &document["components"]["schemas"]["Pod.Pod"];
             let field = path.split('.').fold(pod, |at, name| {

@@ -1,6 +1,7 @@
 //! The three kinds of patches: merge patch (RFC 7386), strategic merge patch, and JSON patch (RFC 6902).
 
 use serde_json::{Map, Value};
+use swarm_model::ordering::OrderBy as _;
 
 /// The lists that a strategic patch merges, and the fields that can identify their items.
 const MERGED: [(&str, &[&str]); 19] = [
@@ -62,7 +63,7 @@ pub(crate) fn merge(value: &mut Value, patch: &Value, is_strategic: bool) {
         changes.iter().filter_map(|(name, it)| Some((name.strip_prefix(ORDER)?, it.as_array()?)))
     {
         if let (Some(Value::Array(items)), Some(keys)) = (fields.get_mut(name), keys(name)) {
-            items.sort_by_key(|item| {
+            items.order_by_key(|item| {
                 order.iter().position(|it| is_same(it, item, keys)).unwrap_or(usize::MAX)
             });
         }

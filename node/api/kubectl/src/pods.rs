@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use swarm_model::id::TaskId;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::resource::ResourceKey;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
@@ -41,7 +42,7 @@ pub(crate) enum Container {
 /// The task of each pod, by namespace and name.
 pub(crate) fn tasks(snapshot: &Snapshot) -> BTreeMap<(String, String), TaskId> {
     let entry = |it: Pod<'_>| ((it.record.namespace().to_owned(), it.name), it.task.task.id);
-    Pod::all(snapshot).into_iter().map(entry).collect()
+    Pod::all(snapshot).into_iter().map(entry).into_map()
 }
 
 /// Whether the Pod `key` has a container that may still run. Its deletion then waits.

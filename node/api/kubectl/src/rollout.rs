@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use swarm_kube::{History, Revision, template_of};
 use swarm_model::meta::Version;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
@@ -90,6 +91,6 @@ impl Rollout {
         tasks: impl Iterator<Item = &'a Task>,
     ) -> Vec<&Revision> {
         let all = tasks.map(|it| self.of_task(it)).chain(&self.revisions);
-        all.map(|it| (&it.hash, it)).collect::<BTreeMap<_, _>>().into_values().collect()
+        all.map(|it| (&it.hash, it)).into_map().into_values().collect()
     }
 }

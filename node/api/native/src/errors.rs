@@ -241,6 +241,19 @@ impl IntoResponse for ApiError {
 /// The code of a change that must be computed again.
 pub const OUTDATED: &str = "outdated";
 
+/// A failed request, as the other APIs see it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    /// The status code.
+    pub status: StatusCode,
+    /// The message and its code.
+    pub body: ErrorBody,
+}
+
+pub(super) fn refusal(error: ApiError) -> Refusal {
+    Refusal { status: error.status, body: error.body() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

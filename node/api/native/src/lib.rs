@@ -1,7 +1,7 @@
 //! The REST API on the local socket.
 //!
-//! [`Server`] accepts connections, `routes` lists all routes, and each subject has a folder. The API accesses the
-//! node only through [`swarm_gate::Pass`].
+//! [`Server`] accepts connections, `operations` and `routes` list all routes, and each subject has a folder.
+//! The API accesses the node only through [`swarm_gate::Pass`].
 
 mod access;
 mod admission;
@@ -11,6 +11,7 @@ mod data;
 mod declarations;
 mod errors;
 mod federation;
+#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 mod images;
 pub mod json;
@@ -19,6 +20,7 @@ mod monitoring;
 mod networks;
 mod objects;
 mod openapi;
+mod operations;
 mod port;
 mod replica;
 mod routes;
@@ -33,22 +35,31 @@ mod warnings;
 pub mod websocket;
 
 pub use self::cluster::autolock::UnlockBody;
+pub use self::declarations::apply::Options as ApplyOptions;
 pub use self::declarations::manifest_review::{Reviewed, Reviewer};
 pub use self::declarations::pasted_trial::run_if_asked;
+pub use self::monitoring::events::{Cursor, Events, Point};
 pub use self::networks::addresses::AddressEntry;
 pub use self::networks::ingress_ports::NUMBERS as CHOSEN_PORTS;
 pub use self::networks::paths::{PathEntry, PathState, PathVia};
+pub use self::objects::ObjectEntry;
+pub use self::operations::Operations;
+pub use self::serving::answer::Lines;
 pub use self::serving::dialect::Dialect;
+pub use self::serving::request::JsonWithFields;
 pub use self::serving::server::{Apis, Server};
 pub use self::serving::shutdown::Shutdown;
 pub use self::tasks::exec::ExecSpec;
-pub use self::tasks::session::PROTOCOL;
+pub use self::tasks::replace::Replacement;
+pub use self::tasks::session::{Session, SessionInput, SessionOutput};
 pub use self::tasks::top::{TopEntry, TopProcess};
-pub use errors::OUTDATED;
+pub use self::tasks::upgrade::PROTOCOL;
+pub use axum::body::Body as Archive;
+pub use errors::{OUTDATED, Refusal};
 pub use federation::kinds::HubKind;
 pub use last_line::{LINES_READ, LastLine};
 pub use port::{ViaKubeconfig, browser};
-pub use replica::{Reading, Refusal, Replica};
+pub use replica::{Reading, Replica};
 pub use routes::needs;
 use swarm_alerts::last_line;
 pub use swarm_gate::api_socket::{BindError, SOCKET_NAME, spare_socket};

@@ -3,29 +3,26 @@
 //! The handlers are the same for all kinds. The handlers' descriptions are written for configs, and the OpenAPI
 //! document adapts the descriptions to the other kinds.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use axum::response::Response;
-use http::StatusCode;
 use serde::Serialize;
-use swarm_access::Need;
-use swarm_access::resources::{CREATE, DELETE, GET, LIST, UPDATE, of_kind};
 use swarm_gate::backend::{Applied, ProposeError};
 use swarm_model::command::Op;
-use swarm_model::config::{Config, ConfigSpec, Data};
+use swarm_model::config::Data;
 use swarm_model::encoding::Format;
 use swarm_model::feature::Feature;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::{Kind, SpecVisitor};
+use swarm_model::labels::Labels;
 use swarm_model::meta::{Meta, Revision, Version};
 use swarm_model::node::Node;
 use swarm_model::object::{Declaration, NEWEST, Object, ObjectSpec};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::outcome::Rejection;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
+use swarm_model::subnet::Subnet;
 use swarm_model::task_template::OnChange;
 use swarm_model::view::View;
 
@@ -34,15 +31,18 @@ use crate::admission;
 use crate::data::volumes;
 use crate::errors::ApiError;
 use crate::networks::new_subnets;
+use crate::serving::call::Call;
 use crate::serving::change::Change;
-use crate::serving::consistency::Read;
 use crate::serving::filters::Filters;
-use crate::serving::guards::{IfRevision, IfVersion};
-use crate::serving::request::{GUARD, Json, Params, Write};
-use crate::serving::route::{Route, delete, get, post};
-use crate::serving::{answer, resolve, write_response};
+use crate::serving::request::{JsonWithFields, Write};
+use crate::serving::{resolve, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, NetworkAddresses, VolumeStatus, Written};
+use crate::types::{NetworkAddresses, VolumeStatus, Written};
+
+#[cfg(test)]
+use crate::serving::guards::{IfRevision, IfVersion};
+#[cfg(test)]
+use swarm_model::config::{Config, ConfigSpec};
 
 /// Filters of the lists; `name` and `id` match prefixes, and `names` matches whole names.
 const FILTERS: &[&str] = &["id", "label", "name", "names"];
@@ -72,81 +72,97 @@ async fn stored(api: &Api, id: ObjectId, spec: ObjectSpec) -> Result<ObjectSpec,
     Ok(SecretSpec { data, ..secret }.into())
 }
 
-/// The spec as users see it: secrets have no content.
-fn shown<S: Declaration>(spec: &ObjectSpec) -> Option<Cow<'_, S>> {
-    let ObjectSpec::Secret(secret) = spec else { return S::of(spec).map(Cow::Borrowed) };
-    let secret = ObjectSpec::from(SecretSpec { data: Data::default(), ..secret.clone() });
-    S::of(&secret).cloned().map(Cow::Owned)
-}
+/// Parses the spec of an object.
+///
+/// # Errors
+/// When `json` is no spec of this kind.
+pub(crate) fn parse(kind: Kind, json: &[u8]) -> Result<ObjectSpec, ApiError> {
+    struct Parser<'a>(&'a [u8]);
+    impl SpecVisitor for Parser<'_> {
+        type Output = Result<ObjectSpec, ApiError>;
 
-/// Creates the routes of a kind.
-struct Routes;
-
-impl SpecVisitor for Routes {
-    type Output = [Route; 5];
-
-    fn visit<S: Declaration>(self) -> [Route; 5] {
-        routes::<S>()
+        fn visit<S: Declaration>(self) -> Self::Output {
+            Ok(JsonWithFields::<S>::parse(self.0)?.0.into())
+        }
     }
-}
-
-/// The routes of all kinds.
-pub(super) fn all_routes() -> impl Iterator<Item = Route> {
-    Kind::NAMED.iter().filter_map(|kind| kind.visit(Routes)).flatten()
-}
-
-/// The routes of a kind.
-fn routes<S: Declaration>() -> [Route; 5] {
-    let path = |rest: &str| format!("/v1/{}s{rest}", S::KIND);
-    let need = |verb| Need::Right(verb, of_kind(S::KIND));
-    [
-        get(&path(""), need(LIST), list::<S>),
-        post(&path("/create"), need(CREATE), create::<S>),
-        get(&path("/{ref}"), need(GET), inspect::<S>),
-        post(&path("/{ref}/update"), need(UPDATE), update::<S>),
-        delete(&path("/{ref}"), need(DELETE), remove::<S>),
-    ]
+    kind.visit(Parser(json)).expect("only kinds with a spec have these routes")
 }
 
 /// An object in the API's format.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Entry<'a, S: Clone> {
+pub struct ObjectEntry {
+    /// Its id.
     #[serde(rename = "ID")]
-    id: ObjectId,
-    meta: Meta,
-    spec: Cow<'a, S>,
+    pub id: ObjectId,
+    /// Its version and times.
+    pub meta: Meta,
+    /// A secret has no content here.
+    #[serde(serialize_with = "ObjectSpec::serialize_untagged")]
+    pub spec: ObjectSpec,
     /// Only for volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<VolumeStatus>,
+    pub status: Option<VolumeStatus>,
     /// Only for networks with IPv6.
     #[serde(rename = "IPv6Subnet", skip_serializing_if = "Option::is_none")]
-    ipv6_subnet: Option<String>,
+    pub ipv6_subnet: Option<String>,
     /// Only for networks.
     #[serde(skip_serializing_if = "Option::is_none")]
-    addresses: Option<NetworkAddresses>,
+    pub addresses: Option<NetworkAddresses>,
 }
 
-fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a, S>> {
-    let status = (S::KIND == Kind::Volume).then(|| volumes::status(view, object));
-    let ipv6_subnet = swarm_gate::networks::ipv6::subnet(view, object.id).map(|it| it.to_string());
-    let (id, meta, addresses) = (object.id, object.meta, NetworkAddresses::of(view, object.id));
-    shown(&object.spec).map(|spec| Entry { id, meta, spec, status, ipv6_subnet, addresses })
+impl ObjectEntry {
+    /// Its name.
+    pub fn name(&self) -> &str {
+        self.spec.name().as_str()
+    }
+
+    /// Its labels as clients see them.
+    pub fn labels(&self) -> Labels {
+        self.spec.all_labels().into_owned()
+    }
+
+    /// The subnet of a network.
+    pub fn subnet(&self) -> Option<Subnet> {
+        self.addresses.as_ref().map(|it| it.subnet)
+    }
+}
+
+impl From<Object> for ObjectEntry {
+    /// The entry without the fields that depend on other objects.
+    fn from(Object { id, meta, mut spec }: Object) -> Self {
+        if let ObjectSpec::Secret(secret) = &mut spec {
+            secret.data = Data::default();
+        }
+        Self { id, meta, spec, status: None, ipv6_subnet: None, addresses: None }
+    }
+}
+
+fn entry(view: &View, object: &Object) -> ObjectEntry {
+    ObjectEntry {
+        status: (object.spec.kind() == Kind::Volume).then(|| volumes::status(view, object)),
+        ipv6_subnet: swarm_gate::networks::ipv6::subnet(view, object.id).map(|it| it.to_string()),
+        addresses: NetworkAddresses::of(view, object.id),
+        ..object.clone().into()
+    }
 }
 
 /// Lists configs.
-#[utoipa::path(get, path = "/v1/configs", tag = "configs",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/configs", tag = "configs",
     params(("filters" = Option<String>, Query, description = "keys: id, label, name, names"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by name", body = [Config]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn list<S: Declaration>(read: Read, params: Params) -> Result<Response, ApiError> {
-    let filters = params.allow(&["filters", "stale"])?.text("filters");
+    responses((status = 200, description = "by name", body = [Config]))))]
+pub(super) async fn list(
+    api: &Call,
+    kind: Kind,
+    filters: Option<&str>,
+) -> Result<Vec<ObjectEntry>, ApiError> {
+    let read = api.read().await?;
     let filters = Filters::parse(filters, FILTERS)?;
-    let mut objects = Vec::from_iter(read.view.objects_of(S::KIND).map(|it| &**it));
-    objects.sort_by_key(|&it| (it.spec.name(), it.spec.namespace()));
+    let mut objects = Vec::from_iter(read.view.objects_of(kind).map(|it| &**it));
+    objects.order_by_key(|&it| (it.spec.name(), it.spec.namespace()));
     // The list also has the removed volumes whose data are still being deleted.
-    let removed = read.view.volume_data.values().take_while(|_| S::KIND == Kind::Volume);
+    let removed = read.view.volume_data.values().take_while(|_| kind == Kind::Volume);
     let objects = objects.into_iter().chain(removed.filter_map(|data| data.removed.as_ref()));
     let wanted = objects.filter(|object| {
         let name = object.spec.name().as_str();
@@ -155,44 +171,44 @@ pub(super) async fn list<S: Declaration>(read: Read, params: Params) -> Result<R
             && filters.any("names", |value| value == name)
             && filters.labels("label", &[&object.spec.all_labels()])
     });
-    let found: Vec<Entry<'_, S>> = wanted.filter_map(|object| entry(&read.view, object)).collect();
-    Ok(read.answer(&found))
+    Ok(wanted.map(|object| entry(&read.view, object)).collect())
 }
 
 /// Shows one config.
-#[utoipa::path(get, path = "/v1/configs/{ref}", tag = "configs",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/configs/{ref}", tag = "configs",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the config", body = Config),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn inspect<S: Declaration>(
-    read: Read,
-    params: Params,
-    Path(reference): Path<String>,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    let found = read.found(resolve::object(&read.view, S::KIND, &reference))?;
-    let found =
-        entry::<S>(&read.view, found).ok_or_else(|| ApiError::not_found(S::KIND, &reference));
-    Ok(read.answer(&found?))
+    responses((status = 200, description = "the config", body = Config))))]
+pub(super) async fn inspect(
+    api: &Call,
+    kind: Kind,
+    reference: &str,
+) -> Result<ObjectEntry, ApiError> {
+    let read = api.read().await?;
+    let found = read.found(resolve::object(&read.view, kind, reference))?;
+    Ok(entry(&read.view, found))
 }
 
-fn validate<S: Declaration>(spec: &S) -> Result<(), ApiError> {
-    let invalid = |error| ApiError::from(Rejection::Invalid { kind: S::KIND, error });
+fn validate(kind: Kind, spec: &ObjectSpec) -> Result<(), ApiError> {
+    // The caller was admitted for `kind`.
+    if spec.kind() != kind {
+        return Err(ApiError::invalid(format!("this is not the spec of a {kind}")));
+    }
+    let invalid = |error| ApiError::from(Rejection::Invalid { kind, error });
     spec.validate().map_err(invalid)
 }
 
 /// Proposes to store `spec`. A secret is encrypted again if the key for secrets was replaced meanwhile.
-async fn store<S: Declaration>(
+async fn store(
     api: &Api,
     write: &Write,
     id: ObjectId,
-    spec: S,
+    spec: ObjectSpec,
     op: impl Fn(ObjectSpec) -> Op,
 ) -> Result<Applied, ApiError> {
     let mut attempts = 0..SEALINGS;
     loop {
-        let stored = stored(api, id, spec.clone().into()).await?;
+        let stored = stored(api, id, spec.clone()).await?;
         let change = op(stored);
         admission::check(&api.backend, &change).await?;
         match api.try_propose(write, write.request, change).await {
@@ -203,53 +219,47 @@ async fn store<S: Declaration>(
 }
 
 /// Stores a config.
-#[utoipa::path(post, path = "/v1/configs/create", tag = "configs", request_body = ConfigSpec,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/configs/create", tag = "configs", request_body = ConfigSpec,
     params(IfRevision),
-    responses((status = 201, description = "stored", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn create<S: Declaration>(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-    Json(spec): Json<S>,
-) -> Result<Response, ApiError> {
-    params.allow(&[GUARD])?;
-    validate(&spec)?;
+    responses((status = 201, description = "stored", body = Written))))]
+pub(super) async fn create(api: &Call, kind: Kind, spec: ObjectSpec) -> Result<Written, ApiError> {
+    let write = api.write()?;
+    validate(kind, &spec)?;
     let id = ObjectId::from_raw(api.backend.draw_id());
-    let applied = store(&api, &write, id, spec, |spec| Op::create_object(id, spec)).await?;
+    let applied = store(api, &write, id, spec, |spec| Op::create_object(id, spec)).await?;
     let mut done = write_response::of(&applied, id);
-    if S::KIND == Kind::Network {
+    if kind == Kind::Network {
         let view = api.view_at(applied.revision).await;
         let created: Vec<ObjectId> = done.id.parse::<ObjectId>().into_iter().collect();
         done.warnings = new_subnets::warnings(&api.backend, &view, &created).await;
     }
-    Ok(answer::json(StatusCode::CREATED, &done))
+    Ok(done)
 }
 
 /// Stores a new version of a config.
-#[utoipa::path(post, path = "/v1/configs/{ref}/update", tag = "configs", request_body = ConfigSpec,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/configs/{ref}/update", tag = "configs", request_body = ConfigSpec,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfVersion, IfRevision),
-    responses((status = 200, description = "stored", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn update<S: Declaration>(
-    State(api): State<Api>,
-    change: Change,
-    params: Params,
-    Json(spec): Json<S>,
-) -> Result<Response, ApiError> {
-    let version = params.allow(&["version", GUARD])?.version()?;
-    validate(&spec)?;
-    let id = change.find(S::KIND).await?;
+    responses((status = 200, description = "stored", body = Written))))]
+pub(super) async fn update(
+    api: &Call,
+    kind: Kind,
+    reference: &str,
+    version: Option<Version>,
+    spec: ObjectSpec,
+) -> Result<Written, ApiError> {
+    let change = Change::new(api, reference)?;
+    validate(kind, &spec)?;
+    let id = change.find(kind).await?;
     let op = |spec| Op::update_object(id, version, spec);
-    let applied = store(&api, change.write(), id, spec, op).await?;
+    let applied = store(api, change.write(), id, spec, op).await?;
     let mut done = write_response::of(&applied, id);
     let view = api.view_at(Revision(done.version.0)).await;
     done.warnings.extend(done.id.parse().ok().and_then(|id| left_behind(&view, id)));
     if done.version == Version::from(applied.revision) {
         done.warnings.extend(followers(&view, id));
     }
-    Ok(answer::json(StatusCode::OK, &done))
+    Ok(done)
 }
 
 /// Marks configs and secrets in `spec` so that the cluster fills in their newest version. Normally only those
@@ -334,21 +344,17 @@ fn users(view: &View, id: ObjectId) -> Vec<&swarm_model::service::Service> {
     let mut all = Vec::from_iter(
         view.services_with(Feature::Uses(id)).filter(|it| !it.removing).map(|it| &**it),
     );
-    all.sort_by_key(|&it| (&it.spec.name, &it.spec.namespace));
+    all.order_by_key(|&it| (&it.spec.name, &it.spec.namespace));
     all
 }
 
 /// Deletes a config that no service uses.
-#[utoipa::path(delete, path = "/v1/configs/{ref}", tag = "configs",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/configs/{ref}", tag = "configs",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),
-    responses((status = 200, description = "deleted", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn remove<S: Declaration>(
-    change: Change,
-    params: Params,
-) -> Result<Response, ApiError> {
-    params.allow(&[GUARD])?;
-    let done = change.object(S::KIND, |id| Op::remove_object(S::KIND, id)).await?;
-    Ok(answer::json(StatusCode::OK, &done))
+    responses((status = 200, description = "deleted", body = Written))))]
+pub(super) async fn remove(api: &Call, kind: Kind, reference: &str) -> Result<Written, ApiError> {
+    let change = Change::new(api, reference)?;
+    let done = change.object(kind, |id| Op::remove_object(kind, id)).await?;
+    Ok(done)
 }

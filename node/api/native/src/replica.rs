@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use http::StatusCode;
 use swarm_control::Summaries;
 use swarm_model::actor::Actor;
 use swarm_model::id::{RequestId, ServiceId};
@@ -13,10 +12,10 @@ use swarm_model::meta::Revision;
 use swarm_model::view::View;
 
 use crate::cluster::{ca, nodes};
-use crate::errors::ApiError;
+use crate::errors::{Refusal, refusal};
 use crate::serving::consistency::Read;
 use crate::state::Api;
-use crate::types::{CaStatus, ErrorBody, NodeEntry, ServiceEntry, TaskEntry};
+use crate::types::{CaStatus, NodeEntry, ServiceEntry, TaskEntry};
 use crate::{services, tasks};
 
 /// This node's copy of the state, as one request may see it. Cheap to clone.
@@ -30,19 +29,6 @@ pub struct Replica {
 pub struct Reading {
     api: Api,
     read: Read,
-}
-
-/// The error that the native API would return for the same read.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
-    /// The status code.
-    pub status: StatusCode,
-    /// The message and its code.
-    pub body: ErrorBody,
-}
-
-pub(super) fn refusal(error: ApiError) -> Refusal {
-    Refusal { status: error.status, body: error.body() }
 }
 
 impl Replica {

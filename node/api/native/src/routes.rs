@@ -1,4 +1,4 @@
-//! Every route of the API: method, path, what the caller needs, handler.
+//! The router, and the routes that no other API calls: method, path, what the caller needs, handler.
 
 use axum::Router;
 use axum::extract::Request;
@@ -8,74 +8,18 @@ use futures::future::BoxFuture;
 use http::{Method, Uri};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use swarm_access::Need::{self, AnyOf, Edits, Login, Nothing, PerEntry, Right};
+use swarm_access::Need::{self, Edits, Login, Nothing, PerEntry, Right};
 use swarm_access::resources::*;
 
-use crate::cluster::{self, ca, info, nodes, recovery, tokens, upgrade};
-use crate::data::{volume_deletion, volumes};
-use crate::declarations::{apply, plan};
+use crate::cluster::{self, info, recovery, tokens};
+use crate::declarations::plan;
 use crate::errors::ApiError;
-use crate::images::{self, image_transfers, registries};
-use crate::monitoring::events;
 use crate::networks::paths;
-use crate::services::{self, endpoints, explain, progress, rebalance, runs, updates};
+use crate::operations::services::STEER_SERVICE;
+use crate::services::{endpoints, explain, progress, rebalance, runs, updates};
 use crate::serving::route::{Route, delete, get, post};
 use crate::state::Api;
-use crate::tasks::{self, exec, files, forward, logs, top};
-use crate::{containers, objects, openapi};
-
-/// The gate judges what the new spec changes.
-const CHANGE_SERVICE: Need = AnyOf(UPDATE, &[SERVICES, SCALE, ROLLOUT]);
-const STEER_SERVICE: Need = AnyOf(UPDATE, &[ROLLOUT, SERVICES]);
-
-/// The routes for images and registries.
-fn of_images() -> Vec<Route> {
-    vec![
-        get("/v1/images", Right(LIST, IMAGES), images::list),
-        delete("/v1/images", Right(DELETE, IMAGES), images::remove),
-        get("/v1/images/inspect", Right(GET, IMAGES), images::inspect),
-        get("/v1/images/history", Right(GET, IMAGES), images::history),
-        post("/v1/images/build/prune", Right(DELETE, IMAGES), images::prune_cache),
-        post("/v1/images/tag", Right(CREATE, IMAGES), images::tag),
-        post("/v1/images/prune", Right(DELETE, IMAGES), images::prune),
-        post("/v1/images/resolve", Right(CREATE, PULL), images::image_pins::look_up),
-        post("/v1/images/pull", Right(CREATE, PULL), image_transfers::pull),
-        post("/v1/images/push", Right(CREATE, PUSH), image_transfers::push),
-        post("/v1/images/load", Right(CREATE, IMAGES), image_transfers::load),
-        get("/v1/images/blobs/{digest}", Right(GET, IMAGE_DATA), images::image_blobs::read),
-        post("/v1/images/blobs", Right(CREATE, IMAGES), images::image_blobs::write),
-        post("/v1/images/build", Right(CREATE, BUILDS), images::image_builds::build),
-        post("/v1/images/import", Right(CREATE, IMAGES), image_transfers::import),
-        get("/v1/images/save", Right(GET, IMAGE_DATA), image_transfers::save),
-        post("/v1/registries/check", Right(CREATE, PULL), registries::check),
-    ]
-}
-
-/// The routes for the containers and the disk of this node.
-fn of_containers() -> Vec<Route> {
-    use containers::{access, cgroups, layer, lifecycle};
-    vec![
-        get("/v1/containers", Right(LIST, TASKS), containers::list),
-        post("/v1/containers/create", Right(CREATE, TASKS), containers::create),
-        get("/v1/containers/{ref}", Right(GET, TASKS), containers::inspect),
-        delete("/v1/containers/{ref}", Right(DELETE, TASKS), lifecycle::remove),
-        post("/v1/containers/{ref}/start", Right(UPDATE, TASKS), lifecycle::start),
-        post("/v1/containers/{ref}/stop", Right(UPDATE, TASKS), lifecycle::stop),
-        post("/v1/containers/{ref}/signal", Right(UPDATE, TASKS), lifecycle::signal),
-        get("/v1/containers/{ref}/wait", Right(GET, TASKS), lifecycle::wait),
-        get("/v1/containers/{ref}/logs", Right(GET, LOGS), access::output),
-        post("/v1/containers/{ref}/attach", Right(CREATE, ATTACH), access::attach),
-        post("/v1/containers/{ref}/files", Right(CREATE, EXEC), access::files),
-        post("/v1/containers/{ref}/pause", Right(UPDATE, TASKS), cgroups::pause),
-        post("/v1/containers/{ref}/unpause", Right(UPDATE, TASKS), cgroups::unpause),
-        post("/v1/containers/{ref}/limit", Right(UPDATE, TASKS), cgroups::limit),
-        get("/v1/containers/{ref}/changes", Right(CREATE, EXEC), layer::changes),
-        get("/v1/containers/{ref}/size", Right(GET, TASKS), layer::size),
-        get("/v1/system/df", Right(GET, NODE_STATS), crate::monitoring::disk_usage::show),
-        get("/v1/containers/{ref}/export", Right(CREATE, EXEC), layer::export),
-        post("/v1/containers/{ref}/commit", Right(CREATE, EXEC), layer::commit),
-    ]
-}
+use crate::{images, openapi, tasks};
 
 /// The routes for snapshots and scheduled backups.
 fn of_backups() -> Vec<Route> {
@@ -105,7 +49,6 @@ fn of_cluster() -> Vec<Route> {
     vec![
         get("/v1/ping", Nothing, info::ping),
         get("/v1/version", Login, info::version),
-        get("/v1/info", Login, info::info),
         get("/v1/status", Right(GET, CLUSTER), info::status),
         get("/v1/clocks", Right(GET, NODE_STATS), info::clocks),
         get("/v1/openapi.json", Login, openapi::document),
@@ -115,11 +58,7 @@ fn of_cluster() -> Vec<Route> {
         delete("/v1/addresses/{ref}", Right(UPDATE, CLUSTER), crate::networks::addresses::remove),
         get("/v1/paths", Right(GET, NODE_STATS), paths::list),
         get("/v1/doctor", Right(GET, NODE_STATS), crate::monitoring::checkup::doctor),
-        get("/v1/cluster", Right(GET, CLUSTER), cluster::inspect),
-        post("/v1/cluster/update", Right(UPDATE, CLUSTER), cluster::update),
-        get("/v1/ca", Right(GET, CLUSTER), ca::inspect),
         get("/v1/ca/progress", Right(GET, CLUSTER), progress::of_ca),
-        post("/v1/ca/rotate", Right(UPDATE, CLUSTER), ca::rotate),
         get("/v1/port", Login, cluster::port_info::port),
         get("/v1/audit", Right(LIST, AUDIT), crate::monitoring::audit_search::audit),
         get("/v1/log-sinks", Right(LIST, LOG_SINKS), crate::monitoring::log_sinks::list),
@@ -139,34 +78,23 @@ fn of_cluster() -> Vec<Route> {
             Right(DELETE, LOG_SINKS),
             crate::monitoring::log_sinks::remove,
         ),
+        post("/v1/unlock", Right(UPDATE, CLUSTER), cluster::autolock::unlock),
+        post("/v1/images/blobs", Right(CREATE, IMAGES), images::image_blobs::write),
         post("/v1/leave", Right(DELETE, NODES), cluster::leave),
         get("/v1/recovery", Right(GET, RECOVERY), recovery::report),
         post("/v1/recovery", Right(CREATE, RECOVERY), recovery::recover),
         post("/v1/backup", Right(CREATE, BACKUPS), recovery::backup),
-        get("/v1/tokens/{role}", Right(CREATE, JOIN_TOKENS), tokens::standing),
-        post("/v1/tokens/{role}/rotate", Right(CREATE, JOIN_TOKENS), tokens::rotate),
         post("/v1/tokens", Right(CREATE, JOIN_TOKENS), tokens::create),
-        get("/v1/nodes", Right(LIST, NODES), nodes::list),
-        get("/v1/nodes/{ref}", Right(GET, NODES), nodes::inspect),
-        post("/v1/nodes/{ref}/update", Right(UPDATE, NODES), nodes::update),
-        delete("/v1/nodes/{ref}", Right(DELETE, NODES), nodes::remove),
         get("/v1/nodes/{ref}/progress", Right(GET, NODES), progress::of_node),
         post("/v1/transfers/create", Right(UPDATE, NODES), crate::data::transfers::create),
         get("/v1/transfers/{ref}", Right(GET, VOLUMES), crate::data::transfers::inspect),
         delete("/v1/transfers/{ref}", Right(UPDATE, VOLUMES), crate::data::transfers::cancel),
-        post("/v1/nodes/{ref}/upgrade", Right(CREATE, PROGRAMS), upgrade::upgrade),
     ]
 }
 
 /// The routes for services, tasks and the data of volumes.
 fn of_services() -> Vec<Route> {
     vec![
-        get("/v1/services", Right(LIST, SERVICES), services::list),
-        post("/v1/services/create", Right(CREATE, SERVICES), services::create),
-        get("/v1/services/{ref}", Right(GET, SERVICES), services::inspect),
-        post("/v1/services/{ref}/update", CHANGE_SERVICE, services::update),
-        delete("/v1/services/{ref}", Right(DELETE, SERVICES), services::remove),
-        post("/v1/services/{ref}/rollback", STEER_SERVICE, updates::rollback),
         post("/v1/services/{ref}/pause", STEER_SERVICE, updates::pause),
         post("/v1/services/{ref}/promote", STEER_SERVICE, updates::promote),
         post(
@@ -182,38 +110,14 @@ fn of_services() -> Vec<Route> {
         post("/v1/services/{ref}/run", STEER_SERVICE, runs::start),
         post("/v1/services/{ref}/stop-run", STEER_SERVICE, runs::stop),
         get("/v1/services/{ref}/explain", Right(GET, SERVICES), explain::explain),
-        get("/v1/services/{ref}/logs", Right(GET, LOGS), logs::of_service),
-        post("/v1/apply", Edits, apply::apply),
         post("/v1/manifests", Edits, crate::declarations::manifests::apply),
         post("/v1/plan", Right(LIST, SERVICES), plan::plan),
         post("/v1/rebalance", Right(UPDATE, NODES), rebalance::rebalance),
-        get("/v1/tasks", Right(LIST, TASKS), tasks::list),
-        get("/v1/tasks/{ref}", Right(GET, TASKS), tasks::inspect),
-        delete("/v1/tasks/{ref}", Right(DELETE, TASKS), tasks::task_removal::remove),
         get("/metrics", Right(LIST, USAGE), super::metrics::scrape::of_node),
         get("/metrics/cluster", Right(LIST, USAGE), super::metrics::scrape::of_cluster),
         get("/v1/discovery/prometheus", Right(LIST, USAGE), super::metrics::discovery::targets),
-        get("/v1/usage", Right(LIST, USAGE), super::metrics::usage::usage),
         get("/v1/history", Right(LIST, USAGE), super::metrics::history::history),
-        get("/v1/top", Right(LIST, USAGE), top::of_all),
-        get("/v1/services/{ref}/top", Right(LIST, USAGE), top::of_service),
-        get("/v1/tasks/{ref}/top", Right(LIST, USAGE), top::of_task),
-        get("/v1/tasks/{ref}/logs", Right(GET, LOGS), logs::of_task),
-        post("/v1/tasks/{ref}/replace", Right(DELETE, TASKS), tasks::replace::replace),
-        post("/v1/tasks/{ref}/exec", Right(CREATE, EXEC), exec::exec),
-        post("/v1/tasks/{ref}/attach", Right(CREATE, ATTACH), exec::attach_to_task),
-        post("/v1/services/{ref}/forward", Right(CREATE, FORWARD), forward::to_service),
-        post("/v1/tasks/{ref}/forward", Right(CREATE, FORWARD), forward::to_task),
-        post("/v1/tasks/{ref}/files", Right(CREATE, EXEC), files::copy),
-        get("/v1/events", Right(WATCH, EVENTS), events::stream),
         get("/v1/volume-sizes", Right(LIST, VOLUMES), crate::monitoring::checkup::volume_sizes),
-        post("/v1/volumes/{ref}/data", Right(CREATE, VOLUME_DATA), volumes::copy),
-        delete("/v1/volumes/{ref}/data", Right(DELETE, VOLUME_DATA), volume_deletion::delete_data),
-        delete(
-            "/v1/volumes/{ref}/local",
-            Right(DELETE, VOLUME_DATA),
-            volume_deletion::remove_local,
-        ),
     ]
 }
 
@@ -227,7 +131,6 @@ fn of_dashboard() -> Vec<Route> {
         delete("/v1/dashboard/sessions", Login, sessions::sign_out),
         get("/v1/rights", Login, rights::rights),
         get("/v1/summary", Login, crate::monitoring::summary::summary),
-        get("/v1/logs", Right(GET, LOGS), logs::of_services),
         get("/v1/tasks/{ref}/terminal", Right(CREATE, EXEC), tasks::terminal::terminal),
         post("/v1/deploy", Edits, crate::declarations::deploy::deploy),
     ]
@@ -269,15 +172,13 @@ pub(super) fn all() -> Vec<Route> {
         of_cluster(),
         of_backups(),
         of_services(),
-        of_images(),
-        of_containers(),
+        crate::operations::routes(),
         of_dashboard(),
         of_access(),
         crate::monitoring::alerts::routes(),
-        cluster::autolock::routes(),
         super::federation::routes(),
     ];
-    groups.into_iter().flatten().chain(objects::all_routes()).collect()
+    groups.into_iter().flatten().collect()
 }
 
 /// The method, path and rule of each route.

@@ -8,9 +8,10 @@ use swarm_access::{Action, Need};
 use swarm_federation::Federation;
 use swarm_gate::advice::remedy_without_quorum;
 use swarm_gate::backend::{
-    Applied, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError, write_limit,
+    Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError, write_limit,
 };
-use swarm_gate::{Pass, Seat};
+use swarm_gate::federation::Host;
+use swarm_gate::{Gate, Pass, Seat};
 use swarm_model::command::Op;
 use swarm_model::id::{ID_LEN, NodeId, RequestId};
 use swarm_model::meta::Revision;
@@ -98,12 +99,13 @@ impl std::ops::Deref for Api {
 }
 
 impl Api {
-    pub(super) fn new(backend: Arc<Pass>, tasks: TaskGroup, ending: CancellationToken) -> Self {
+    pub(super) fn new(node: Arc<dyn Backend>, tasks: TaskGroup, ending: CancellationToken) -> Self {
+        let backend = Arc::new(Pass::of_daemon(Gate::new(node.clone())));
         let sessions = Arc::new(Semaphore::new(SESSIONS_MAX));
         let commits = Arc::new(Semaphore::new(1));
         let (disk_writes, planning, turn) = Default::default();
         let shared = Arc::new(Shared {
-            federation: Federation::new(backend.gate().host(), tasks.clone()),
+            federation: Federation::new(Host::new(node), tasks.clone()),
             reading: Planning::default(),
             ending,
             disk_writes,

@@ -1,8 +1,7 @@
-//! Additional APIs, each on its own socket. These APIs translate their requests into requests to the native API,
+//! Additional APIs, each on its own socket. These APIs translate their requests into operations of the native API,
 //! so that every rule is implemented only once.
 
 use std::fmt::Debug;
-use std::io;
 use std::sync::Arc;
 
 use axum::response::IntoResponse as _;
@@ -10,11 +9,11 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, select};
 use http::{Request, Response};
-use http_body_util::BodyExt as _;
+
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body as _, Incoming};
 use swarm_access::{Action, Caller, Need, Selection};
-use swarm_gate::backend::ProposeError;
+use swarm_gate::backend::{Backend, ProposeError};
 use swarm_gate::{Gate, Pass};
 use swarm_model::amendment::Amend;
 use swarm_model::config::Data;
@@ -24,15 +23,14 @@ use swarm_model::name::Name;
 use swarm_model::resource::ResourceKey;
 use swarm_model::units::Timestamp;
 use swarm_net::task::TaskGroup;
-use tokio::net::UnixStream;
 
 use crate::access::kube_secrets;
 use crate::declarations::manifest_review::Reviewer;
-use crate::errors::ApiError;
-use crate::replica::{Reading, Refusal, Replica, refusal};
+use crate::errors::{ApiError, Refusal, refusal};
+use crate::operations::Operations;
+use crate::replica::{Reading, Replica};
 use crate::routes;
 use crate::serving::answer::revocable;
-use crate::serving::connection;
 use crate::serving::dialect::Dialect;
 use crate::serving::request::selection;
 use crate::serving::shutdown::Shutdown;
@@ -78,18 +76,13 @@ pub trait Translator: Debug + Send + Sync + 'static {
 pub struct Native {
     router: Arc<routes::Routes>,
     replica: Replica,
-    closing: Arc<Shutdown>,
 }
 
 impl Native {
     /// The API of a node, with the rights of the daemon's user.
-    pub fn new(gate: Gate, closing: Shutdown, tasks: TaskGroup) -> Self {
-        let api = Api::new(Arc::new(Pass::of_daemon(gate)), tasks, closing.begun().clone());
-        Self {
-            router: Arc::new(routes::Routes::new()),
-            replica: Replica::new(api),
-            closing: Arc::new(closing),
-        }
+    pub fn new(node: Arc<dyn Backend>, closing: &Shutdown, tasks: TaskGroup) -> Self {
+        let api = Api::new(node, tasks, closing.begun().clone());
+        Self { router: Arc::new(routes::Routes::new()), replica: Replica::new(api) }
     }
 
     pub(super) fn start(&mut self, translator: &dyn Translator) {
@@ -135,11 +128,7 @@ impl Native {
     }
 
     fn with(&self, api: Api) -> Self {
-        Self {
-            router: self.router.clone(),
-            replica: Replica::new(api),
-            closing: self.closing.clone(),
-        }
+        Self { router: self.router.clone(), replica: Replica::new(api) }
     }
 
     /// The same API for a client that a listener has identified.
@@ -298,12 +287,9 @@ impl Native {
         Ok(Some((object.meta.version, content)))
     }
 
-    /// Answers a request that needs no upgrade of its connection.
-    pub fn call(&self, request: Request<Body>) -> BoxFuture<'_, Response<Body>> {
-        let request = request.map(axum::body::Body::new);
-        let boxed =
-            |body: axum::body::Body| body.map_err(|it| Box::new(it) as BodyError).boxed_unsync();
-        async move { self.route(request).await.map(boxed) }.boxed()
+    /// Prepares the call of an operation. `convert` turns its refusal into the caller's error.
+    pub fn operations<E>(&self, convert: fn(Refusal) -> E) -> Operations<E> {
+        Operations::new(self.api().clone(), convert)
     }
 
     /// Passes a request to the native API's router, on behalf of this client.
@@ -320,23 +306,6 @@ impl Native {
         self.api().tasks.spawn(name, async move {
             let _stopped = stop.run_until_cancelled(task).await;
         });
-    }
-
-    /// A connection to the native API, for requests that upgrade their connection.
-    ///
-    /// # Errors
-    /// When the system has no free file descriptors.
-    pub fn connect(&self) -> io::Result<UnixStream> {
-        let (client, server) = UnixStream::pair()?;
-        let native = self.clone();
-        self.api().tasks.spawn("inner api connection", async move {
-            connection::serve(server, &native.closing, |request| {
-                let native = native.clone();
-                async move { native.route(request.map(axum::body::Body::new)).await }
-            })
-            .await;
-        });
-        Ok(client)
     }
 }
 

@@ -33,7 +33,6 @@ mod volumes;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::id::{ClusterId, NodeId};
 use swarm_model::meta::{Revision, Term, Version};
@@ -89,7 +88,8 @@ pub use volumes::{VolumeCopy, VolumeSize, VolumeSizes, VolumeStatus, VolumeTrans
 pub type Filters = BTreeMap<String, Vec<String>>;
 
 /// The body of every error.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ErrorBody {
     /// For users: what failed, on which object, why, and what to do.
@@ -101,7 +101,8 @@ pub struct ErrorBody {
 }
 
 /// The response to a create or update request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Written {
     /// The object's id.
@@ -117,7 +118,8 @@ pub struct Written {
 }
 
 /// Information about this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Info {
     /// This node.
@@ -185,7 +187,8 @@ pub struct Info {
 }
 
 /// The state of one replica.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ReplicaStatus {
     /// Whether the node is a witness.
@@ -203,7 +206,8 @@ pub struct ReplicaStatus {
 }
 
 /// A service with fewer running tasks than desired.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ShortService {
     /// Its name.
@@ -217,7 +221,8 @@ pub struct ShortService {
 }
 
 /// An overview of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ClusterStatus {
     /// This node.
@@ -259,7 +264,8 @@ pub struct ClusterStatus {
 }
 
 /// The timing of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TimingStatus {
     /// The current step.
@@ -271,7 +277,8 @@ pub struct TimingStatus {
 }
 
 /// A node whose disk is full. Such a node does not lead the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FullDisk {
     /// The node.
@@ -285,7 +292,8 @@ pub struct FullDisk {
 
 /// A node whose replica is excluded from the consensus group until the replica is readmitted. The node's tasks
 /// keep running.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct QuarantinedNode {
     /// The node.
@@ -298,7 +306,8 @@ pub struct QuarantinedNode {
 }
 
 /// The consensus state of a manager.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub enum ManagerStatus {
     /// The manager is the leader.
     Leader,
@@ -311,7 +320,8 @@ pub enum ManagerStatus {
 }
 
 /// A node in the API's format.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeEntry {
     /// The node.
@@ -333,7 +343,8 @@ pub struct NodeEntry {
 }
 
 /// A change of a node's settings; fields that are `None` stay unchanged.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeUpdate {
     /// The new role, to promote or demote the node.
@@ -353,7 +364,8 @@ pub struct NodeUpdate {
 }
 
 /// A service in the API's format.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceEntry {
     /// The service.
@@ -380,7 +392,8 @@ pub struct ServiceEntry {
 }
 
 /// A published port that another program on a node is already using.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct PortConflict {
     /// The port, like `80/tcp`.
@@ -395,7 +408,8 @@ pub struct PortConflict {
 }
 
 /// The number of a service's tasks by state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceCounts {
     /// Running tasks.
@@ -410,7 +424,8 @@ pub struct ServiceCounts {
 }
 
 /// What will happen to a task.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub enum Outlook {
     /// No other case applies. For example, the task is running, or is about to be replaced.
     #[default]
@@ -424,7 +439,8 @@ pub enum Outlook {
 }
 
 /// A task in the API's format. A task that will not be replaced is shown with the desired state `Shutdown`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TaskEntry {
     /// The task.
@@ -457,7 +473,7 @@ pub struct TaskEntry {
     pub rejected_everywhere: bool,
     /// The task's addresses in the networks of the cluster; empty once the task has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(value_type = Vec<String>)]
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub addresses: Vec<std::net::Ipv4Addr>,
 }
 
@@ -475,7 +491,8 @@ fn place(hostname: &str, id: NodeId, hostname_shared: bool) -> String {
 }
 
 /// A request to leave the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LeaveRequest {
     /// Leave even if this is the last manager, or if the cluster cannot be reached.

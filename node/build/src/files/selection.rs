@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use swarm_model::ordering::OrderBy as _;
+
 use super::archive::Archive;
 use super::entry::{Entry, Kind};
 use super::tree::TreeNode;
@@ -110,7 +112,7 @@ pub(crate) fn matching(
                 found.push((above.join(name), target.unwrap_or(child)));
             }
         }
-        found.sort_by(|one, two| one.0.cmp(&two.0));
+        found.order_by(|one, two| one.0.cmp(&two.0));
         found.dedup_by(|one, two| one.0 == two.0);
     }
     Ok(found)

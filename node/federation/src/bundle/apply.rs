@@ -12,7 +12,6 @@ use swarm_fleet::render::{Content, Format};
 use swarm_images::{BlobSizes, Held, Upstream};
 use swarm_model::access::hub::HubTerms;
 use tokio::sync::Mutex;
-use utoipa::ToSchema;
 
 use super::envelope::{Envelope, FILE_BYTES_MAX, too_new};
 use super::index::{Delivered, Delivery, Index, KIND};
@@ -25,11 +24,12 @@ use crate::transfer::ledger::{Entry, Ledger};
 use crate::transfer::payload::{Origin, Payload, family, machines};
 
 /// What a site finds in a valid bundle.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct BundleCheck {
     /// The sizes of the blobs that the site lacks, by digest.
-    #[schema(value_type = BTreeMap<String, u64>)]
+    #[cfg_attr(feature = "schema", schema(value_type = BTreeMap<String, u64>))]
     pub wanted: BlobSizes,
     /// The number of each fleet's release, by `NAMESPACE/NAME`.
     pub releases: BTreeMap<String, u64>,

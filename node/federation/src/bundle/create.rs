@@ -10,7 +10,6 @@ use swarm_images::{BlobSizes, Digest};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
-use utoipa::ToSchema;
 
 use super::envelope::{self, FILE_BYTES_MAX};
 use super::index::{Delivered, Delivery, Index, KIND};
@@ -21,7 +20,8 @@ use crate::link::Links;
 use crate::transfer::payload::{self, Machines, Origin, Payload};
 
 /// A site's bundle without the content of its blobs.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct NewBundle {
     /// The signed index.
@@ -37,14 +37,15 @@ pub struct NewBundle {
 }
 
 /// A blob that `GET /v1/images/blobs/{digest}` returns on the same node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct BundleBlob {
     /// The namespace for that request.
-    #[schema(value_type = String)]
+    #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub namespace: Namespace,
     /// Its digest.
-    #[schema(value_type = String)]
+    #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub digest: Digest,
     /// Its bytes.
     pub size: u64,

@@ -12,7 +12,6 @@ use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
 use swarm_model::public_key::PublicKey;
 use swarm_model::view::View;
-use utoipa::ToSchema;
 
 use super::envelope::{self, Envelope};
 use crate::error::Error;
@@ -28,7 +27,8 @@ const BLOBS_MAX: usize = 1000;
 const STATUS_BYTES_MAX: usize = 128 << 10;
 
 /// A receipt, and what it says.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Receipt {
     /// The name of this site.
@@ -40,7 +40,8 @@ pub struct Receipt {
 }
 
 /// What the hub has learned from a file.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ReceiptResult {
     /// The site that wrote it.

@@ -12,8 +12,8 @@ use swarm_model::access::hub::HubTerms;
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 use super::reports::{Snapshot, reports};
 use crate::error::Error;
@@ -23,7 +23,8 @@ use crate::federation::Federation;
 const SHOWN_MAX: usize = 10;
 
 /// A site of this hub.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SiteEntry {
     /// Its name.
@@ -57,7 +58,8 @@ pub struct SiteEntry {
 }
 
 /// A fleet, and the rollout of its newest release.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetEntry {
     /// Its name.
@@ -89,7 +91,8 @@ pub struct FleetEntry {
 }
 
 /// Sites that have failed for one reason.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetFailure {
     /// The reason.
@@ -101,7 +104,8 @@ pub struct FleetFailure {
 }
 
 /// A release, without its files.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ReleaseEntry {
     /// Its number.
@@ -279,7 +283,7 @@ fn failures(status: &RolloutStatus) -> Vec<FleetFailure> {
         failure.sites.extend((failure.count <= SHOWN_MAX).then(|| row.site.clone()));
     }
     let mut all: Vec<_> = all.into_values().collect();
-    all.sort_by_key(|it| std::cmp::Reverse(it.count));
+    all.order_by_key(|it| std::cmp::Reverse(it.count));
     all.truncate(SHOWN_MAX);
     all
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarm_fleet::render::{Content, Values};
+use swarm_model::ordering::IntoMap as _;
 
 /// How many sites one process tries in advance.
 const BATCH_MAX: usize = 64;
@@ -34,7 +35,7 @@ impl Trials {
         let variant = content.variant(site);
         if !self.is_costly && !self.by_variant.contains_key(&variant) {
             let next = all.skip(self.ahead).take(BATCH_MAX).chain([site.clone()]);
-            let batch: BTreeMap<_, _> = next.map(|it| (content.variant(&it), it)).collect();
+            let batch = next.map(|it| (content.variant(&it), it)).into_map();
             let (variants, sites): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
             self.ahead += BATCH_MAX;
             self.is_costly = trial(content, &sites).is_err();

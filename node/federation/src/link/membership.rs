@@ -12,7 +12,6 @@ use swarm_model::config::Data;
 use swarm_model::name::Name;
 use swarm_model::view::View;
 use tokio::time::{Instant, sleep, timeout};
-use utoipa::ToSchema;
 
 use super::dialer::REASON_MAX;
 use super::records::{Keys, Membership, authority, change, printable};
@@ -26,9 +25,10 @@ const ATTEMPT: &str = "link/attempt";
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The request to become a site.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
-#[schema(as = HubJoinRequest)]
+#[cfg_attr(feature = "schema", schema(as = HubJoinRequest))]
 pub struct Joining {
     /// A site token of the hub.
     pub token: String,
@@ -48,7 +48,8 @@ pub struct Joining {
 }
 
 /// The result of a join.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct HubJoined {
     /// What an operator of the hub must still do.
@@ -56,12 +57,13 @@ pub struct HubJoined {
     /// The fleets that get no releases with these rights.
     pub warnings: Vec<String>,
     /// The request of a site without a link.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub request: Option<Data>,
 }
 
 /// A change of a site's terms. Absent fields stay.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HubChange {
     /// The most that the hub may do.

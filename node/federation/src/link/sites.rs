@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use swarm_fleet::{FleetId, Hub, LOCAL, Site, SiteAdmission, ops, store};
 use swarm_model::labels::Labels;
 use swarm_model::name::Name;
-use utoipa::ToSchema;
 
 use super::presence::{Presence, Table};
 use super::records::change;
@@ -13,7 +12,8 @@ use crate::error::Error;
 use crate::federation::Federation;
 
 /// The approval of a site.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SiteApproval {
     /// The copy of a cloned site that keeps the name. An approval without it fails, and lists the copies.
@@ -21,11 +21,12 @@ pub struct SiteApproval {
 }
 
 /// A change of a site. Absent fields stay.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SiteChange {
     /// The labels to set.
-    #[schema(value_type = std::collections::BTreeMap<String, String>)]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, String>))]
     pub labels_add: Labels,
     /// The labels to remove first.
     pub labels_remove: Vec<String>,
@@ -40,7 +41,8 @@ pub struct SiteChange {
 }
 
 /// The pending removal of a fleet from one site.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SiteRemoval {
     /// The fleet.
@@ -52,7 +54,8 @@ pub struct SiteRemoval {
 }
 
 /// The result of a [`SiteChange`].
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SiteChanged {
     /// The removals that the site has yet to confirm.

@@ -12,7 +12,6 @@ use swarm_model::name::Name;
 use swarm_model::record::RecordEdit;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use utoipa::ToSchema;
 
 use super::addresses;
 use super::records::{self, Keys, Membership, change, stored};
@@ -25,11 +24,12 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const PURGED_MAX: usize = 100;
 
 /// A new token. The last three fields change the hub for all sites.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SiteTokenRequest {
     /// The labels of the sites that join with it.
-    #[schema(value_type = std::collections::BTreeMap<String, String>)]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, String>))]
     pub labels: Labels,
     /// The only name that a site can take with it.
     pub name: Option<Name>,
@@ -43,12 +43,13 @@ pub struct SiteTokenRequest {
     pub port: Option<u16>,
     /// The address on which the managers listen for sites.
     #[serde(rename = "ListenIP")]
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub listen_ip: Option<IpAddr>,
 }
 
 /// A token that was just created. It is not shown again.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct NewSiteToken {
     /// The id by which it is revoked.
@@ -61,14 +62,15 @@ pub struct NewSiteToken {
 }
 
 /// A token without its secret.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SiteTokenEntry {
     /// Its id.
     #[serde(rename = "ID")]
     pub id: String,
     /// The labels of the sites that join with it.
-    #[schema(value_type = std::collections::BTreeMap<String, String>)]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, String>))]
     pub labels: Labels,
     /// The only name that a site can take with it.
     pub name: Option<Name>,

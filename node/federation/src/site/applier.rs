@@ -12,6 +12,7 @@ use swarm_model::kind::Kind;
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::owner::Owner;
 use swarm_model::resource::ResourceSpec;
 use swarm_model::service::Service;
@@ -110,8 +111,7 @@ impl Home {
         let resources = view.resources.linked(&link).filter(|it| {
             it.spec.key.kind != "PersistentVolumeClaim" && self.has_resource(&it.spec)
         });
-        let mut all: BTreeMap<_, _> =
-            self.services(view).map(|it| (it.id.raw(), it.meta.version)).collect();
+        let mut all = self.services(view).map(|it| (it.id.raw(), it.meta.version)).into_map();
         all.extend(objects.map(|it| (it.id.raw(), it.meta.version)));
         all.extend(resources.map(|it| (it.id.raw(), it.meta.version)));
         all

@@ -10,7 +10,6 @@ use swarm_model::access::hub::{HubRights, HubTerms};
 use swarm_model::labels::Labels;
 use swarm_model::units::Timestamp;
 use tokio::time::{sleep, timeout};
-use utoipa::ToSchema;
 
 use super::control::Control;
 use super::{clock, records};
@@ -24,7 +23,8 @@ const RETRY: Duration = Duration::from_millis(100);
 const BYTES_MAX: usize = 64 << 10;
 
 /// A site's view of its hub and its fleets.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct HubStatus {
     /// The site's name.
@@ -38,7 +38,7 @@ pub struct HubStatus {
     /// The state of the link in words.
     pub link: String,
     /// The labels that the hub has given the site.
-    #[schema(value_type = std::collections::BTreeMap<String, String>)]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, String>))]
     pub labels: Labels,
     /// The time of day that windows refer to, such as `02:30`.
     pub time: String,

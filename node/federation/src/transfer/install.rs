@@ -14,6 +14,7 @@ use swarm_images::Digest;
 use swarm_model::access::hub::{HubRights, HubTerms};
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Reachability, Role};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 use swarm_runtime::chunk::{Chunk, DATA_MAX};
 use tokio::time::{Instant, sleep, timeout};
@@ -51,7 +52,7 @@ pub(crate) async fn install(
     let (host, view) = (fed.host(), fed.host().view());
     may_install(&view, is_signed)?;
     let mut nodes: Vec<_> = view.nodes.values().collect();
-    nodes.sort_by_key(|it| (it.id == host.node_id(), it.spec.role == Role::Manager));
+    nodes.order_by_key(|it| (it.id == host.node_id(), it.spec.role == Role::Manager));
     for node in nodes {
         let (name, arch) = (&node.description.hostname, &node.description.arch);
         if node.id != host.node_id() && node.status.reachability == Reachability::Down {

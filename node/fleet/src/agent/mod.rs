@@ -12,14 +12,17 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_model::ordering::OrderBy as _;
+
 use self::course::Course;
 use self::job::Turn;
-pub use self::job::{Action, Fault, Health, Job, Now, Observation};
-pub use self::state::{AgentState, Applied, Hold, Installed, Source};
 use crate::error::Error;
 use crate::spec::FleetId;
 use crate::summary::{SiteFacts, Stage, Summary};
 use crate::target::Target;
+
+pub use self::job::{Action, Fault, Health, Job, Now, Observation};
+pub use self::state::{AgentState, Applied, Hold, Installed, Source};
 
 /// Brings a site to its target.
 #[derive(Debug, Default)]
@@ -163,7 +166,7 @@ impl Agent {
     /// The status for the hub.
     pub fn summary(&self, facts: SiteFacts) -> Summary {
         let mut courses: Vec<_> = self.courses.iter().collect();
-        courses.sort_unstable_by_key(|(id, course)| (Reverse(course.changed), *id));
+        courses.order_by_key(|(id, course)| (Reverse(course.changed), *id));
         let none = Installed::default();
         let reports = courses.into_iter().filter_map(|(id, course)| {
             course.report(

@@ -6,6 +6,7 @@ use std::path::Path;
 use swarm_manifest::compose::Host as _;
 use swarm_manifest::tree::{Node, Value};
 use swarm_manifest::yaml;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::view::View;
 
 use super::content::{Content, Format, Override};
@@ -56,7 +57,7 @@ pub fn collect(
     let mut reader = Reader::new(machine, &sample);
     reader.is_sample = true;
     let format = format_of(&reader.text(Path::new(entries.first().ok_or("there are no files")?))?);
-    let overrides: BTreeMap<_, _> = overrides.into_iter().enumerate().collect();
+    let overrides = overrides.into_iter().enumerate().into_map();
     let content =
         Content { format, entries, overrides: overrides.clone(), profiles, ..Content::default() };
     content.chosen(&sample)?;

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::inputs::Inputs;
 
@@ -12,9 +11,10 @@ use super::inputs::Inputs;
 pub const CONTENT_BYTES_MAX: usize = 1 << 20;
 
 /// The language of a release.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
-#[schema(as = ReleaseFormat)]
+#[cfg_attr(feature = "schema", schema(as = ReleaseFormat))]
 pub enum Format {
     /// Compose files, which become a stack.
     Compose,
@@ -70,9 +70,10 @@ pub struct Override {
 }
 
 /// A `swarm` program.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
-#[schema(as = ReleaseProgram)]
+#[cfg_attr(feature = "schema", schema(as = ReleaseProgram))]
 pub struct Program {
     /// Its architecture, or empty for any.
     pub arch: String,

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 /// The verb of a login at the port.
 pub const LOGIN: &str = "login";
@@ -12,9 +11,8 @@ pub const ENTRIES_MAX: usize = 2000;
 const TEXT_MAX: usize = 200;
 
 /// How a request ended.
-#[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
-)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum AuditResult {
     /// The request succeeded, or its stream began.
@@ -29,9 +27,8 @@ pub enum AuditResult {
 }
 
 /// One request, or several equal ones. It never has a body, a query or a token.
-#[derive(
-    Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
-)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AuditEntry {
     /// When the request was answered, by the clock of its node.

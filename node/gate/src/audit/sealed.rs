@@ -3,7 +3,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use swarm_file::vault::{Key, Keys};
+use swarm_file::vault::Keys;
+#[cfg(any(test, feature = "testing"))]
 use swarm_model::fuzz::Target;
 
 const PURPOSE: &str = "audit log";
@@ -45,11 +46,13 @@ pub(super) fn convert(keys: &Keys, stored: Vec<u8>) -> Option<Vec<u8>> {
     Some(lines.chunks(BATCH_LINES).flat_map(|batch| seal(keys, batch.concat())).collect())
 }
 
+#[cfg(any(test, feature = "testing"))]
 fn sample_keys() -> Keys {
-    Keys::only(Key::from_bytes([1; 32]))
+    Keys::only(swarm_file::vault::Key::from_bytes([1; 32]))
 }
 
 /// A file of the audit log on an encrypted node.
+#[cfg(any(test, feature = "testing"))]
 pub const FUZZ: Target = Target::new(
     "node.encrypted-audit-log",
     |bytes| {

@@ -6,7 +6,8 @@ use swarm_model::autolock::UnlockMethods;
 use crate::backend::ProposeError;
 
 /// A change of autolock.
-#[derive(Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 #[expect(missing_debug_implementations, reason = "holds the unlock key")]
 pub struct AutolockRequest {

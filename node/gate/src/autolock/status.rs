@@ -7,11 +7,12 @@ use swarm_model::autolock::{Autolock, UnlockMethods};
 use swarm_model::id::NodeId;
 use swarm_model::node::{Reachability, Role};
 use swarm_model::node_name::NodeName;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
-use utoipa::ToSchema;
 
 /// The setting of autolock, and its effect.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AutolockStatus {
     /// The ways to unlock; `None` if autolock is off.
@@ -36,7 +37,8 @@ impl AutolockStatus {
 }
 
 /// The state of a node's files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum FileState {
     /// Not encrypted, as the setting says.
@@ -48,7 +50,8 @@ pub enum FileState {
 }
 
 /// A node's last report about autolock.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AutolockNode {
     /// The node.
@@ -127,7 +130,7 @@ fn under(view: &View, state: &Autolock) -> AutolockStatus {
         }
     });
     let mut nodes: Vec<_> = nodes.collect();
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.order_by(|a, b| a.hostname.cmp(&b.hostname));
     AutolockStatus { methods: state.methods.map(|it| it.to_string()), nodes }
 }
 

@@ -6,10 +6,10 @@ use swarm_model::id::NodeId;
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::Role;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 /// One member in a recovery report.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RecoveryMember {
     /// The node.
@@ -29,7 +29,8 @@ pub struct RecoveryMember {
 }
 
 /// The state of this node, and the effect of a recovery without the majority.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RecoveryReport {
     /// This node, which would become the only voter.
@@ -64,7 +65,8 @@ pub struct RecoveryReport {
 }
 
 /// A request to continue without the majority.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RecoverRequest {
     /// The lost members, as listed in the report. The request is refused if that list has changed.
@@ -72,7 +74,8 @@ pub struct RecoverRequest {
 }
 
 /// A backup without encryption.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupAnswer {
     /// The archive.

@@ -1,12 +1,12 @@
 //! Join tokens, as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::node::Role;
 
 /// A join token, and the addresses at which a new node can use it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenAnswer {
     /// `SWMTKN-1-…`
@@ -18,7 +18,8 @@ pub struct TokenAnswer {
 }
 
 /// A request for a join token with a limited lifetime or a limited number of uses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenRequest {
     /// The role of nodes that join with the token.

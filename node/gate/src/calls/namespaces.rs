@@ -8,6 +8,7 @@ use swarm_access::resources::{GET, NAMESPACES};
 use swarm_model::command::{Command, Op};
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::tenant::Amounts;
 use tokio::time::timeout;
 
@@ -84,7 +85,7 @@ impl Pass {
             .map(|(it, fields)| {
                 (it.spec.name.to_string(), fields.iter().map(ToString::to_string).collect())
             })
-            .collect()
+            .into_map()
     }
 
     /// Checks that the caller may enter the containers of a service, or one of its tasks.

@@ -21,11 +21,6 @@ impl Gate {
         self.backend.arrivals()
     }
 
-    /// What the running parts of a hub or site get of the node. It checks no rights, so no handler may use it.
-    pub fn host(&self) -> crate::federation::Host {
-        crate::federation::Host::new(self.backend.clone())
-    }
-
     /// The keys of signed tokens or their discovery document, if `path` names one. Both are public.
     pub fn token_document(&self, path: &str) -> Option<serde_json::Value> {
         token::document(&self.backend.view(), path, self.now())

@@ -40,7 +40,8 @@ pub struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(backend: Arc<dyn Backend>) -> Self {
+    /// It checks no rights. Only the code that starts a node has a `backend`, so no handler can make one.
+    pub fn new(backend: Arc<dyn Backend>) -> Self {
         Self { mesh: backend.mesh(), backend }
     }
 

@@ -5,7 +5,6 @@ pub use swarm_data::point::{RestorePoint, RestorePoints};
 use swarm_model::backup::BackupKeys;
 use swarm_model::id::ObjectId;
 use swarm_model::meta::Revision;
-use utoipa::ToSchema;
 
 /// A request. The message of its successful end is the JSON of [`RestorePoints`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +33,8 @@ pub enum BackupOrder {
 }
 
 /// The options of one backup.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackupRun {
     /// Whether all data are read back afterwards.

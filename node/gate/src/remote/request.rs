@@ -8,7 +8,6 @@ use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_runtime::archive::Transfer;
 use swarm_runtime::{Entrance, ExecRequest};
-use utoipa::ToSchema;
 
 /// A request to a node about a task, a volume or the node's `swarm` program.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -138,7 +137,8 @@ pub enum VolumeOperation {
 }
 
 /// A new program for a node, or a request for the state of an upgrade.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct UpgradeAsk {
     /// Identifies the upgrade of this node.
@@ -154,7 +154,8 @@ pub struct UpgradeAsk {
 }
 
 /// The size and the digest of the program that follows an [`UpgradeAsk`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgramFile {
     /// The program's size in bytes.
@@ -164,7 +165,8 @@ pub struct ProgramFile {
 }
 
 /// The state of a node's upgrade.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum UpgradeState {
     /// The upgrade was not started, because the node already runs this program.
     Unchanged,

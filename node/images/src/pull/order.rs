@@ -9,6 +9,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_model::ordering::OrderBy as _;
+
 use super::source::Source;
 use crate::Digest;
 
@@ -31,7 +33,7 @@ pub(super) type Ranked<'a> = (&'a Arc<dyn Source>, bool);
 fn ranking<'a>(sources: &'a [Arc<dyn Source>], own: &str, key: &[u8]) -> Vec<Ranked<'a>> {
     let rank = |name: &str| Reverse(Digest::of(&[key, name.as_bytes()].concat()));
     let mut all: Vec<_> = sources.iter().map(|source| (rank(source.name()), source)).collect();
-    all.sort_by_key(|(rank, _source)| *rank);
+    all.order_by_key(|(rank, _source)| *rank);
     let own = rank(own);
     all.into_iter().map(|(rank, source)| (source, rank < own)).collect()
 }
@@ -58,7 +60,7 @@ pub(super) fn of<'a>(sources: &'a [Arc<dyn Source>], own: &str, blob: Digest) ->
     order.extend(earlier.drain(..earlier.len().min(2)));
     rest.extend(earlier);
     // A holder that is no user may have another architecture, and thus other layers.
-    rest.sort_by_key(|(it, _)| Reverse(it.is_holder().then(|| it.is_user())));
+    rest.order_by_key(|(it, _)| Reverse(it.is_holder().then(|| it.is_user())));
     order.extend(rest);
     if !is_seeker {
         order.truncate(GROUPS[1]);

@@ -44,6 +44,7 @@ pub use credentials::{Credentials, Login};
 pub use fence::Fence;
 pub(crate) use known_manifests::KnownManifests;
 pub use mirrors::Mirrors;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) use referrers::next_query;
 pub(crate) use session::{Retries, Session};
 

@@ -3,6 +3,7 @@
 //! No source of signatures is trusted, and no verdict is stored. See docs/design/signatures.md.
 
 mod artifact;
+#[cfg(any(test, feature = "testing"))]
 mod fuzz;
 mod lookup;
 mod registry;
@@ -14,6 +15,7 @@ mod tests;
 mod upload;
 
 pub(crate) use artifact::signed_by_tag;
+#[cfg(any(test, feature = "testing"))]
 pub use fuzz::FUZZ_TARGETS;
 pub use rules::{Distrust, image_pattern, keys_for};
 pub use set::SIGNATURES_BYTES_MAX;

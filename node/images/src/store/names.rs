@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::units::Timestamp;
 use swarm_state::store::Error::Damaged;
 use swarm_state::store::disk::{Disk, Overlay, RealDisk};
@@ -158,7 +159,7 @@ impl Names {
             let name = std::str::from_utf8(&key[1..]).ok()?.parse().ok()?;
             Some((name, serde_json::from_slice::<Tag>(&value).ok()?.digest))
         };
-        self.table.scan(&[TAG]).into_iter().filter_map(read).collect()
+        self.table.scan(&[TAG]).into_iter().filter_map(read).into_map()
     }
 
     /// All images.
@@ -167,7 +168,7 @@ impl Names {
             let digest = Digest::from_bytes(key[1..].try_into().ok()?);
             Some((digest, serde_json::from_slice(&value).unwrap_or_default()))
         };
-        self.table.scan(&[IMAGE]).into_iter().filter_map(read).collect()
+        self.table.scan(&[IMAGE]).into_iter().filter_map(read).into_map()
     }
 
     /// Whether the image is listed.

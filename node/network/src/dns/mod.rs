@@ -5,6 +5,7 @@
 
 mod alias;
 mod answer;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod message;
 mod quota;

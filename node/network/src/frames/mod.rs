@@ -3,6 +3,7 @@
 //! See docs/design/network.md for the format and its rules.
 
 mod checksum;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod ipv6;
 mod key;

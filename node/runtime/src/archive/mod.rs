@@ -21,7 +21,6 @@ mod unpack;
 mod walk;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 pub(crate) use confined_path::Links;
 pub use confined_path::enter;
@@ -37,7 +36,8 @@ pub(crate) use unpack::unpack_with;
 pub use unpack::{Naming, unpack};
 
 /// A transfer. Paths are relative to a directory; `/` is the directory itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub enum Transfer {
     /// Reads files as a tar stream.

@@ -16,7 +16,6 @@ use rustix::fs::{
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tar::{Entry, EntryType, Header};
-use utoipa::ToSchema;
 
 use super::partial_file::Part;
 use super::unpack::{fill, unsupported};
@@ -27,7 +26,8 @@ use super::{ArchiveError, confined_path, input, link};
 const SET_ID: u32 = 0o6000;
 
 /// Who owns the unpacked files.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum Owners {
     /// The owners in the archive, or root if the container lacks the capability `CHOWN`.
     Preferred,

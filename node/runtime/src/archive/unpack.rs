@@ -13,14 +13,14 @@ use rustix::fs::{
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tar::{Entry, EntryType};
-use utoipa::ToSchema;
 
 use super::confined_path::Links;
 use super::partial_file::Part;
 use super::{ArchiveError, SkippedFiles, confined_path, input, link};
 
 /// How the names in an archive are used.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum Naming {
     /// The names are unchanged. The destination must be an existing directory.
     Kept,

@@ -8,6 +8,7 @@ use std::path::Path;
 use rustix::fs::ResolveFlags;
 use swarm_model::companion::{COMPANIONS, VARIABLES};
 use swarm_model::inputs::VALUES;
+use swarm_model::ordering::IntoMap as _;
 
 use super::contents;
 use super::setup_error::{self, Of as _, Part};
@@ -119,7 +120,7 @@ pub(crate) fn with_values(
     env: Variables,
 ) -> setup_error::Result<(Vec<OsString>, BTreeMap<OsString, OsString>)> {
     let mut env: BTreeMap<OsString, OsString> =
-        env.into_iter().map(|it| (it.0.into(), it.1.into())).collect();
+        env.into_iter().map(|it| (it.0.into(), it.1.into())).into_map();
     if let Some(index) = mounts.iter().position(|it| it.target == VALUES) {
         let file = contents::read(VALUES, ResolveFlags::NO_SYMLINKS)
             .of(Part::Mount(setup_error::place(index)))?;

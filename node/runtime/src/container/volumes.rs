@@ -9,6 +9,7 @@ use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, fsta
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, OpenTreeFlags, open_tree};
 use swarm_file::{DiskReserve, RESERVE_BYTES};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::Bytes;
 
 use super::companions::{is_for_companion, is_shared};
@@ -166,7 +167,7 @@ pub(super) fn attach_all(
     let depth = |mount: &Mount| Path::new(&mount.target).components().count();
     let mut order: Vec<usize> =
         (0..mounts.len()).filter(|it| !is_for_companion(&mounts[*it])).collect();
-    order.sort_by_key(|index| depth(&mounts[*index]));
+    order.order_by_key(|index| depth(&mounts[*index]));
     fill_all(root, spec, &opened)?;
     make_mount_points(spec, &opened);
     let mut unlocked = Vec::new();

@@ -4,6 +4,7 @@
 //! module does not fetch the lines of other nodes, but [`merge_by_time`] merges those lines.
 
 mod cursor;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod line;
 mod merge;

@@ -8,6 +8,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 
 use swarm_model::companion::{self, COMPANIONS};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::standalone::Input;
 
 use super::launch_record::{Apart, CompanionRecord, Inside, LaunchRecord, Peers, StopRecord};
@@ -186,7 +187,7 @@ fn mounts(launch: &Launch, spec: &Container) -> Result<Vec<Mount>, Failure> {
     let files = configs.chain(launch.secrets.iter().map(secret));
     let all = spec.mounts.iter().cloned().map(Ok).chain(files);
     let mut all = all.collect::<Result<Vec<_>, Failure>>()?;
-    all.sort_by_key(|mount| !matches!(mount.source, Source::File { .. }));
+    all.order_by_key(|mount| !matches!(mount.source, Source::File { .. }));
     Ok(all)
 }
 

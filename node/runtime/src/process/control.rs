@@ -1,25 +1,23 @@
 //! Signals, stops, removes and adopts tasks through their run directories. A task's *run directory* has the
 //! records of its launch, start and exit. To *adopt* a task is to take it over from an earlier daemon.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use swarm_model::id::TaskId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::runtime::Signal;
 
-use super::config::ProcessConfig;
-use super::config::TASKS;
+use super::config::{ProcessConfig, TASKS};
 use super::launch_record::{LaunchRecord, StopRecord};
 use super::processes::{boot_id, send_to};
 use super::record::{RunDir, Stage, StartRecord};
 use super::volatile::{self, Volatile};
 use super::watch::{self, State};
 use super::{Inner, blocking, files, network, scratch};
-use crate::container;
-use crate::{Adopted, AdoptedState, Container, Failure, Launch};
+use crate::{Adopted, AdoptedState, Container, Failure, Launch, container};
 
 /// Time limit for the end of a killed task.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
@@ -271,7 +269,7 @@ pub(super) fn adopt(inner: &Inner) -> Result<Vec<Adopted>, Failure> {
             found.push(Adopted { task, state });
         }
     }
-    found.sort_unstable_by_key(|adopted| adopted.task);
+    found.order_by_key(|adopted| adopted.task);
     Ok(found)
 }
 

@@ -1,12 +1,12 @@
 //! What a storage quota needs of a task's processes. All functions block.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FsWord, statfs};
 use swarm_model::id::TaskId;
+use swarm_model::ordering::IntoMap as _;
 
 use super::config::TASKS;
 use super::record::RunDir;
@@ -44,7 +44,7 @@ impl TaskFiles {
             let is_on_disk = statfs(&link).ok()?.f_type != TMPFS_MAGIC;
             is_on_disk.then(|| ((file.dev(), file.ino()), file.blocks() * 512))
         };
-        links.filter_map(deleted).collect::<BTreeMap<_, _>>().values().sum()
+        links.filter_map(deleted).into_map().values().sum()
     }
 
     /// Kills all processes of the task, including those of a post hook.

@@ -2,7 +2,6 @@
 //! has unsafe code, because the standard library cannot execute a file without the C library's fallback to a
 //! shell.
 
-use std::collections::BTreeMap;
 use std::ffi::{CString, c_char};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
@@ -14,6 +13,7 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::fs::{Mode, OFlags};
+use swarm_model::ordering::IntoMap as _;
 
 use super::launch_record::LaunchRecord;
 
@@ -83,7 +83,7 @@ pub(super) fn forbid_shell_fallback(
         arguments.push(program.clone());
     }
     // As with `Command::envs`, the last value of a variable wins.
-    let env: BTreeMap<_, _> = launch.env.iter().map(|(name, value)| (name, value)).collect();
+    let env = launch.env.iter().map(|(name, value)| (name, value)).into_map();
     let env = env.iter().map(|(name, value)| CString::new(format!("{name}={value}")));
     let env: Vec<CString> = env.collect::<Result<_, _>>()?;
     let execute = move || {

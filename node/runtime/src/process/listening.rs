@@ -10,6 +10,7 @@ use std::iter;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use swarm_model::id::TaskId;
+use swarm_model::ordering::OrderBy as _;
 
 use super::process_table::ProcessTable;
 use super::processes::Stat;
@@ -199,7 +200,7 @@ fn ways(all: &[Listener], own: &BTreeSet<u64>, port: u16) -> Vec<SocketAddr> {
     let there = || all.iter().filter(|it| it.at.port() == port);
     let mine = there().filter(|it| own.contains(&it.inode));
     let mut ways: Vec<_> = mine.flat_map(|it| reachable(it.at)).collect();
-    ways.sort_by_key(|way| (!way.ip().is_loopback(), *way));
+    ways.order_by_key(|way| (!way.ip().is_loopback(), *way));
     ways.dedup();
     // Drop the addresses that another program's socket matches better. For example, a wildcard socket for both
     // address families gets only the connections that no other socket takes.

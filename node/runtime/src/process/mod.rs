@@ -26,6 +26,7 @@ mod file_format;
 mod files;
 mod fork;
 pub(crate) mod freeze;
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod inner;
 mod isolate;

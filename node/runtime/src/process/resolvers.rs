@@ -3,12 +3,14 @@
 //! One small single-threaded process enters the mount namespaces of all these containers. Containers in the
 //! cluster's networks need no update, because they ask the cluster's DNS server.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+
+use swarm_model::ordering::IntoMap as _;
 
 use super::launch_record::LaunchRecord;
 use super::processes::descendants;
@@ -89,7 +91,6 @@ fn update_in(dir: &RunDir, new: &NewResolver) -> io::Result<()> {
     } else {
         BTreeSet::from([start.program.pid])
     };
-    let namespaces: BTreeMap<_, _> =
-        processes.into_iter().filter_map(container::namespace_of).collect();
+    let namespaces = processes.into_iter().filter_map(container::namespace_of).into_map();
     namespaces.values().try_for_each(|namespace| new.apply(namespace, dns))
 }

@@ -177,6 +177,7 @@ fn numbers(pcrs: u32) -> impl Iterator<Item = u32> {
 }
 
 /// The decoders, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
-use swarm_volumes::content::{Content, Contents, PATIENCE, look};
+use swarm_volumes::content::{Contents, PATIENCE, look};
 
 use crate::core::Core;
 
@@ -25,9 +25,11 @@ pub(crate) async fn serve(body: &Bytes) -> Result<Bytes, Refusal> {
 }
 
 /// The messages, for the fuzz driver.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;
+    use swarm_volumes::content::Content;
 
     use super::*;
 

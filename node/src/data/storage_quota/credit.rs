@@ -10,7 +10,7 @@ use swarm_model::transfer::{Transfer, TransferPart};
 use swarm_model::view::View;
 
 use super::measure;
-use crate::core::Core;
+use crate::worker::Worker;
 
 fn namespace(view: &View, transfer: &Transfer) -> Namespace {
     let volume = transfer.parts.first().and_then(|it| view.objects.get(&it.volume));
@@ -18,31 +18,31 @@ fn namespace(view: &View, transfer: &Transfer) -> Namespace {
 }
 
 /// Waits for the earlier restores of a namespace with a quota, as each may take all of its room.
-pub(crate) async fn await_turn(core: &Core, transfer: &Transfer) {
-    let own = namespace(&core.consensus.view(), transfer);
+pub(crate) async fn await_turn(worker: &Worker, transfer: &Transfer) {
+    let own = namespace(&worker.consensus.view(), transfer);
     let is_earlier = |view: &View, other: &Transfer| {
         other.id != transfer.id
-            && (other.to, other.is_move(), other.result()) == (core.id, false, None)
-            && (other.locks(core.id) || (other.since, other.id) < (transfer.since, transfer.id))
+            && (other.to, other.is_move(), other.result()) == (worker.id, false, None)
+            && (other.locks(worker.id) || (other.since, other.id) < (transfer.since, transfer.id))
             && namespace(view, other) == own
     };
-    if core.storage.usage(&own).is_some() {
-        let mut views = core.consensus.views();
+    if worker.storage.usage(&own).is_some() {
+        let mut views = worker.consensus.views();
         drop(views.wait_for(|view| !view.transfers.values().any(|it| is_earlier(view, it))).await);
     }
 }
 
 /// The budget for all new files of `transfer`. Blocking.
-pub(crate) fn restore_budget(core: &Core, transfer: &Transfer) -> Arc<dyn Budget> {
-    let view = core.consensus.view();
+pub(crate) fn restore_budget(worker: &Worker, transfer: &Transfer) -> Arc<dyn Budget> {
+    let view = worker.consensus.view();
     let namespace = namespace(&view, transfer);
-    let Some((quota, used)) = core.storage.usage(&namespace) else {
-        return core.storage.budget(namespace);
+    let Some((quota, used)) = worker.storage.usage(&namespace) else {
+        return worker.storage.budget(namespace);
     };
     // The ledger may not have the previous restore yet.
-    let used = used.max(measure::namespace(core, &view, &namespace, &[]).total);
+    let used = used.max(measure::namespace(worker, &view, &namespace, &[]).total);
     let size = |part: &TransferPart| {
-        core.volumes.size(part.volume, &Vec::from_iter(part.slots.values().cloned()))
+        worker.volumes.size(part.volume, &Vec::from_iter(part.slots.values().cloned()))
     };
     let (mut replaced, mut earlier) = (0, 0);
     if transfer.from == Some(transfer.to) {
@@ -53,7 +53,7 @@ pub(crate) fn restore_budget(core: &Core, transfer: &Transfer) -> Arc<dyn Budget
             .iter()
             .any(|it| Origin::parse(&it.origin).is_some_and(|it| it.discards_old))
         {
-            earlier = measure::free_of_charge(core, &view, &namespace);
+            earlier = measure::free_of_charge(worker, &view, &namespace);
         }
     }
     let limit = quota.saturating_add(replaced).saturating_sub(used).saturating_sub(earlier);

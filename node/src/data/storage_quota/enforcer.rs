@@ -15,7 +15,7 @@ use swarm_runtime::process::TaskFiles;
 use tokio::time::Instant;
 
 use super::measure;
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// The shortest pause between two measurements of a namespace, and the grace period of a stop.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -25,14 +25,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const PAUSE_FACTOR: u32 = 20;
 
 /// Runs until the node shuts down. Each namespace has its own pace, so one with many files delays no other.
-pub(crate) async fn run(core: Arc<Core>) {
-    let (mut views, cancel) = (core.consensus.cluster_views(), core.tasks.token());
+pub(crate) async fn run(worker: Arc<Worker>) {
+    let (mut views, cancel) = (worker.consensus.cluster_views(), worker.tasks.token());
     let (mut watched, mut watchers) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
         let records = views.borrow_and_update().namespaces.all().clone();
         for (name, record) in &records {
             if record.spec.quota.storage.is_some() && watched.insert(name.clone()) {
-                watchers.push(watch(&core, name.clone()));
+                watchers.push(watch(&worker, name.clone()));
             }
         }
         let changed =
@@ -43,25 +43,25 @@ pub(crate) async fn run(core: Arc<Core>) {
             true = changed => {}
             Some(name) = watchers.next() => {
                 watched.remove(&name);
-                core.storage.forget(&name);
+                worker.storage.forget(&name);
             }
         }
     }
 }
 
 /// Enforces the quota of a namespace for as long as it has one.
-async fn watch(core: &Arc<Core>, namespace: Namespace) -> Namespace {
+async fn watch(worker: &Arc<Worker>, namespace: Namespace) -> Namespace {
     let mut known: Vec<TaskId> = Vec::new();
     loop {
-        let (began, view) = (Instant::now(), core.consensus.view());
+        let (began, view) = (Instant::now(), worker.consensus.view());
         let quota = view.namespaces.get(&namespace).and_then(|it| it.spec.quota.storage);
         let Some(quota) = quota else { return namespace };
         // The output of a task that the cluster has forgotten no longer counts, so it must not stay.
         known.retain(|task| view.task_of_run(*task).is_none());
         for task in known {
-            core.logs.remove(task).await.ok();
+            worker.logs.remove(task).await.ok();
         }
-        let (node, name) = (core.clone(), namespace.clone());
+        let (node, name) = (worker.clone(), namespace.clone());
         let measure = move || {
             let tasks = measure::tasks(&node, &view, &name);
             let mut usage = measure::namespace(&node, &view, &name, &tasks);
@@ -76,29 +76,29 @@ async fn watch(core: &Arc<Core>, namespace: Namespace) -> Namespace {
             )
         };
         let usage;
-        (usage, known) = core.work.run(measure).await;
+        (usage, known) = worker.work.run(measure).await;
         let pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE, PAUSE_MAX);
-        for (task, is_repeated) in core.storage.record(&namespace, &usage) {
+        for (task, is_repeated) in worker.storage.record(&namespace, &usage) {
             tracing::warn!(task_id = %task, %namespace, "stopping the task: the storage quota is exceeded");
-            stop(core, task, is_repeated).await;
+            stop(worker, task, is_repeated).await;
         }
         tokio::time::sleep(pause).await;
     }
 }
 
-async fn stop(core: &Core, task: TaskId, is_repeated: bool) {
+async fn stop(worker: &Worker, task: TaskId, is_repeated: bool) {
     if is_repeated {
-        let dir = core.data_dir.clone();
+        let dir = worker.data_dir.clone();
         let kill = move || {
             for dir in [memory_dir(&dir), dir] {
                 TaskFiles::of(&dir, task).kill_writers();
             }
         };
-        core.work.run(kill).await;
-    } else if let Some(runtime) = core.runtimes.find("container") {
-        let (cancel, stop) = (core.tasks.token(), runtime.stop(task, Signal::TERM, PAUSE));
+        worker.work.run(kill).await;
+    } else if let Some(runtime) = worker.runtimes.find("container") {
+        let (cancel, stop) = (worker.tasks.token(), runtime.stop(task, Signal::TERM, PAUSE));
         // If the stop fails, the next measurement finds that the task still writes.
-        core.tasks.spawn("stop for a storage quota", async move {
+        worker.tasks.spawn("stop for a storage quota", async move {
             drop(cancel.run_until_cancelled(stop).await)
         });
     }

@@ -15,10 +15,15 @@ use swarm_runtime::process::{KeptFiles, TaskFiles};
 use swarm_runtime::standalone_options::StandaloneOptions;
 use swarm_volumes::{Snapshot, SnapshotKind};
 
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// Measures one namespace. Images are not included.
-pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: &[&Task]) -> Usage {
+pub(super) fn namespace(
+    worker: &Worker,
+    view: &View,
+    namespace: &Namespace,
+    tasks: &[&Task],
+) -> Usage {
     // Tasks share volumes, and each directory counts once.
     let mut sizes: BTreeMap<PathBuf, u64> = BTreeMap::new();
     let mut size = |dir: PathBuf| *sizes.entry(dir).or_insert_with_key(|dir| bytes(dir));
@@ -27,28 +32,29 @@ pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: 
     let is_own =
         |id: &ObjectId| view.objects.get(id).is_some_and(|it| it.spec.namespace() == namespace);
     let mut volumes: BTreeMap<ObjectId, u64> = BTreeMap::new();
-    for (id, dir) in core.volumes.directories() {
+    for (id, dir) in worker.volumes.directories() {
         if is_own(&id) {
             volumes.insert(id, size(dir));
         }
     }
-    for snapshot in charged(snapshots(core, view, namespace)) {
+    for snapshot in charged(snapshots(worker, view, namespace)) {
         size(snapshot.path);
     }
-    let kept = KeptFiles::of(&core.data_dir);
+    let kept = KeptFiles::of(&worker.data_dir);
     let mut containers = BTreeMap::new();
     for service in kept.list().iter().filter_map(own) {
         containers.insert(service.id, sum(owners(service).map(|id| size(kept.dir(id)))));
     }
     let (mut usage, mut deleted) = (Usage::default(), 0);
     for task in tasks {
-        let files = TaskFiles::of(&core.data_dir, task.id);
+        let files = TaskFiles::of(&worker.data_dir, task.id);
         let unnamed = files.deleted_bytes();
         deleted = sum([deleted, unnamed]);
-        let of_run =
-            |run| sum([size(TaskFiles::of(&core.data_dir, run).dir), size(core.logs.ring(run))]);
+        let of_run = |run| {
+            sum([size(TaskFiles::of(&worker.data_dir, run).dir), size(worker.logs.ring(run))])
+        };
         let private = [unnamed, sum(runs(task).map(of_run))];
-        let state = core.board.get().and_then(|it| it.status(task.id)).map(|it| it.state);
+        let state = worker.board.get().and_then(|it| it.status(task.id)).map(|it| it.state);
         if matches!(state, Some(ObservedState::Starting | ObservedState::Running)) {
             let written = task.template.runtime.program().written_volumes();
             let shared =
@@ -60,15 +66,15 @@ pub(super) fn namespace(core: &Core, view: &View, namespace: &Namespace, tasks: 
     Usage { total: sum(sizes.into_values().chain([deleted])), ..usage }
 }
 
-fn snapshots(core: &Core, view: &View, namespace: &Namespace) -> Vec<Snapshot> {
-    let mut ids = core.volumes.with_snapshots();
+fn snapshots(worker: &Worker, view: &View, namespace: &Namespace) -> Vec<Snapshot> {
+    let mut ids = worker.volumes.with_snapshots();
     ids.retain(|id| view.objects.get(id).is_some_and(|it| it.spec.namespace() == namespace));
-    ids.into_iter().flat_map(|id| core.volumes.snapshots(Some(id))).collect()
+    ids.into_iter().flat_map(|id| worker.volumes.snapshots(Some(id))).collect()
 }
 
 /// The size of the data that the namespace's latest restore has replaced.
-pub(super) fn free_of_charge(core: &Core, view: &View, namespace: &Namespace) -> u64 {
-    let all = snapshots(core, view, namespace);
+pub(super) fn free_of_charge(worker: &Worker, view: &View, namespace: &Namespace) -> u64 {
+    let all = snapshots(worker, view, namespace);
     let counted = charged(all.clone());
     sum(all
         .iter()
@@ -90,12 +96,12 @@ fn charged(mut all: Vec<Snapshot>) -> Vec<Snapshot> {
 }
 
 /// The namespace's tasks on this node, including those that have ended and left their output.
-pub(super) fn tasks<'v>(core: &Core, view: &'v View, namespace: &Namespace) -> Vec<&'v Task> {
+pub(super) fn tasks<'v>(worker: &Worker, view: &'v View, namespace: &Namespace) -> Vec<&'v Task> {
     let is_own = |task: &&Task| {
         view.services.get(&task.service).is_some_and(|it| it.spec.namespace == *namespace)
     };
-    let mut ids = core.logs.tasks();
-    ids.extend(view.tasks_on(core.id).map(|it| it.id));
+    let mut ids = worker.logs.tasks();
+    ids.extend(view.tasks_on(worker.id).map(|it| it.id));
     ids.iter().filter_map(|id| view.tasks.get(id)).map(AsRef::as_ref).filter(is_own).collect()
 }
 

@@ -20,8 +20,10 @@ use tokio::time::{Instant, sleep};
 use super::report::{self, RETRY};
 use super::{expiry, images, link};
 use crate::core::Core;
+use crate::data::part::Custody;
 use crate::data::volume_backup::absence::check_old_node;
 use crate::data::{inventory, volume_backup, volumes};
+use crate::worker::Worker;
 
 /// How long the target tries to reach the source while the users are stopped.
 const STOPPED_PATIENCE: Duration = Duration::from_secs(10);
@@ -29,24 +31,24 @@ const STOPPED_PATIENCE: Duration = Duration::from_secs(10);
 const DISK_RETRY: Duration = Duration::from_secs(5);
 
 /// Runs until the daemon exits.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(custody: Arc<Custody>) {
     let work = async {
-        let (mut views, volumes) = (core.consensus.cluster_views(), core.volumes.clone());
-        let mut found = core.work.run(move || volumes.transfers()).await;
+        let (mut views, volumes) = (custody.consensus.cluster_views(), custody.volumes.clone());
+        let mut found = custody.work.run(move || volumes.transfers()).await;
         let (mut driven, mut running) = (BTreeSet::new(), FuturesUnordered::new());
-        let mut expiring = expiry::run(&core).boxed();
+        let mut expiring = expiry::run(&custody).boxed();
         loop {
             found.extend(
                 views
                     .borrow_and_update()
                     .transfers
                     .values()
-                    .filter(|it| it.occupies(core.id))
+                    .filter(|it| it.occupies(custody.id))
                     .map(|it| it.id),
             );
             for id in std::mem::take(&mut found) {
                 if driven.insert(id) {
-                    running.push(drive(&core, id).map(move |()| id).boxed());
+                    running.push(drive(&custody, id).map(move |()| id).boxed());
                 }
             }
             tokio::select! {
@@ -59,29 +61,34 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
         }
     };
-    core.tasks.token().run_until_cancelled(work).await;
+    custody.tasks.token().run_until_cancelled(work).await;
 }
 
 /// Returns when the transfer needs nothing more of this node, and has left no files.
-async fn drive(core: &Arc<Core>, id: ObjectId) {
+async fn drive(custody: &Arc<Custody>, id: ObjectId) {
     // After a power cut, the replica may show a step that this node has already taken.
-    report::catch_up(core).await;
+    report::catch_up(custody).await;
     loop {
-        let transfer =
-            core.consensus.view().transfers.get(&id).filter(|it| it.occupies(core.id)).cloned();
+        let transfer = custody
+            .consensus
+            .view()
+            .transfers
+            .get(&id)
+            .filter(|it| it.occupies(custody.id))
+            .cloned();
         let Some(transfer) = transfer else { break };
         if matches!(transfer.step, TransferStep::Switched { .. }) {
-            Box::pin(rename(core, transfer)).await;
-        } else if transfer.to != core.id {
-            report::until(core, id, report::is_decided).await;
+            Box::pin(rename(custody, transfer)).await;
+        } else if transfer.to != custody.id {
+            report::until(custody, id, report::is_decided).await;
         } else if transfer.is_pause() {
             // A daemon of an earlier version has begun it.
-            report::send(core, id, TransferReport::Failed("the node has restarted".to_owned()))
+            report::send(custody, id, TransferReport::Failed("the node has restarted".to_owned()))
                 .await;
         } else {
-            let filled = Box::pin(fill(core, &transfer)).await;
+            let filled = Box::pin(fill(custody, &transfer)).await;
             report::send(
-                core,
+                custody,
                 id,
                 filled.map_or_else(TransferReport::Failed, |()| TransferReport::Complete),
             )
@@ -89,34 +96,37 @@ async fn drive(core: &Arc<Core>, id: ObjectId) {
         }
     }
     loop {
-        let volumes = core.volumes.clone();
-        let Err(error) = core.work.run(move || volumes.forget_transfer(id)).await else { return };
+        let volumes = custody.volumes.clone();
+        let Err(error) = custody.work.run(move || volumes.forget_transfer(id)).await else {
+            return;
+        };
         tracing::warn!(%error, "cannot remove the files of an ended move or restore yet");
         sleep(DISK_RETRY).await;
     }
 }
 
 /// Completes the new data, and waits until the users have stopped.
-async fn fill(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String> {
-    let (volumes, id) = (core.volumes.clone(), transfer.id);
-    if !core.work.run(move || volumes.is_complete(id)).await {
-        charge(core, transfer)?;
-        check_old_node(core, transfer).await?;
+async fn fill(custody: &Arc<Custody>, transfer: &Arc<Transfer>) -> Result<(), String> {
+    let (volumes, id) = (custody.volumes.clone(), transfer.id);
+    if !custody.work.run(move || volumes.is_complete(id)).await {
+        charge(custody, transfer)?;
+        check_old_node(custody, transfer).await?;
         if transfer.is_move() {
-            let _images = undecided(core, id, images::provide(core, transfer).boxed()).await?;
-            fetch(core, transfer).await?;
+            let _images =
+                undecided(custody, id, images::provide(custody, transfer).boxed()).await?;
+            fetch(custody, transfer).await?;
         } else {
-            undecided(core, id, volume_backup::fill::restore(core, transfer).boxed()).await?;
+            undecided(custody, id, volume_backup::fill::restore(custody, transfer).boxed()).await?;
         }
-        let (volumes, transfer) = (core.volumes.clone(), transfer.clone());
-        core.work.run(move || volumes.complete(&transfer)).await.map_err(|it| it.to_string())?;
+        let (volumes, transfer) = (custody.volumes.clone(), transfer.clone());
+        custody.work.run(move || volumes.complete(&transfer)).await.map_err(|it| it.to_string())?;
     }
-    report::filled(core, transfer).await?;
-    report::until(core, id, |view, it| {
+    report::filled(custody, transfer).await?;
+    report::until(custody, id, |view, it| {
         report::is_stopped(view, it) || report::is_decided(view, it)
     })
     .await;
-    check_old_node(core, transfer).await
+    check_old_node(custody, transfer).await
 }
 
 /// Drops `work` if the transfer ends first.
@@ -132,14 +142,14 @@ async fn undecided<T>(
 }
 
 /// Applies the storage quotas of the volumes' namespaces.
-fn charge(core: &Core, transfer: &Transfer) -> Result<(), String> {
-    let view = core.consensus.view();
+fn charge(worker: &Worker, transfer: &Transfer) -> Result<(), String> {
+    let view = worker.consensus.view();
     let is_from_backups = transfer
         .parts
         .iter()
         .all(|it| Origin::parse(&it.origin).is_some_and(|it| !it.repository.is_empty()));
     for volume in transfer.parts.iter().filter_map(|it| view.objects.get(&it.volume)) {
-        let budget = core.storage.budget(volume.spec.namespace().clone());
+        let budget = worker.storage.budget(volume.spec.namespace().clone());
         // A restore of backups counts the room of the data that it replaces.
         if !is_from_backups && !budget.has_room(1) {
             return Err(format!(
@@ -147,19 +157,19 @@ fn charge(core: &Core, transfer: &Transfer) -> Result<(), String> {
                 volume.spec.namespace()
             ));
         }
-        core.volumes.set_budget(volume.id, budget);
+        worker.volumes.set_budget(volume.id, budget);
     }
     Ok(())
 }
 
 /// Fetches the files of a move, over as many connections as it takes.
-async fn fetch(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String> {
+async fn fetch(worker: &Arc<Worker>, transfer: &Arc<Transfer>) -> Result<(), String> {
     let mut broken_since = None;
     loop {
         let began = Instant::now();
-        let was_filling = report::is_filling(core, transfer.id);
-        let Err(error) = link::fetch(core, transfer).await else { return Ok(()) };
-        let step = core.consensus.view().transfers.get(&transfer.id).map(|it| it.step.clone());
+        let was_filling = report::is_filling(worker, transfer.id);
+        let Err(error) = link::fetch(worker, transfer).await else { return Ok(()) };
+        let step = worker.consensus.view().transfers.get(&transfer.id).map(|it| it.step.clone());
         let patience = match (&error, step) {
             (Error::Link(_), Some(TransferStep::Filling)) => {
                 // A long attempt has brought the copy further.
@@ -168,7 +178,7 @@ async fn fetch(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String>
             }
             (Error::Link(_), Some(TransferStep::Stopping)) => {
                 broken_since.take_if(|_| was_filling);
-                core.stretch(STOPPED_PATIENCE)
+                worker.stretch(STOPPED_PATIENCE)
             }
             _final => Duration::ZERO,
         };
@@ -180,13 +190,13 @@ async fn fetch(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String>
 }
 
 /// Puts the new data in place, or the old data aside, and reports that.
-async fn rename(core: &Arc<Core>, transfer: Arc<Transfer>) {
-    if transfer.to == core.id && !transfer.is_move() {
-        note_descent(core, &transfer).await;
+async fn rename(custody: &Arc<Custody>, transfer: Arc<Transfer>) {
+    if transfer.to == custody.id && !transfer.is_move() {
+        note_descent(custody, &transfer).await;
     }
-    report::await_orphans(core, &transfer).await;
+    report::await_orphans(custody, &transfer).await;
     let (volumes, view, now, own) =
-        (core.volumes.clone(), core.consensus.view(), core.clock.now(), core.id);
+        (custody.volumes.clone(), custody.consensus.view(), custody.clock.now(), custody.id);
     let (id, has_left_slots) =
         (transfer.id, transfer.to != own && transfer.parts.iter().any(|it| !it.slots.is_empty()));
     let rename = move || {
@@ -203,31 +213,31 @@ async fn rename(core: &Arc<Core>, transfer: Arc<Transfer>) {
             volumes.install(&transfer, number, volume.spec.name().as_str(), now)
         })
     };
-    if let Err(error) = core.work.run(rename).await {
+    if let Err(error) = custody.work.run(rename).await {
         tracing::warn!(%error, "cannot switch the data of a volume yet");
         return sleep(DISK_RETRY).await;
     }
-    report::send(core, id, TransferReport::Renamed).await;
+    report::send(custody, id, TransferReport::Renamed).await;
     if has_left_slots {
         // Files outside of the slots' directories stay here.
-        volumes::announce_forgotten(core).await;
+        volumes::announce_forgotten(custody).await;
     }
 }
 
 /// Records the copies from which the restored data descend, before a task runs on them.
-async fn note_descent(core: &Arc<Core>, transfer: &Transfer) {
+async fn note_descent(custody: &Arc<Custody>, transfer: &Transfer) {
     let (position, view, time) =
-        (inventory::position(core).await, core.consensus.view(), core.clock.now());
+        (inventory::position(custody).await, custody.consensus.view(), custody.clock.now());
     let ancestors = transfer.parts.iter().filter_map(|part| {
         let origin = Origin::parse(&part.origin).filter(|it| it.volume.is_none())?;
         let copy = Origin { discards_old: false, ..origin }.to_string();
-        let mut slots = slots(&view, part.volume, core.id);
+        let mut slots = slots(&view, part.volume, custody.id);
         slots.retain(|it| part.has_slot(*it));
         Some((part.volume, Ancestor { copy, slots, position, time, is_restored: true }))
     });
-    for part in transfer.parts.iter().filter(|_| transfer.from != Some(core.id)) {
-        core.inventory.bypass(part.volume, bypassed_by(&view, part));
+    for part in transfer.parts.iter().filter(|_| transfer.from != Some(custody.id)) {
+        custody.inventory.bypass(part.volume, bypassed_by(&view, part));
     }
-    core.inventory.descend(ancestors.collect());
-    inventory::publish(core).await;
+    custody.inventory.descend(ancestors.collect());
+    inventory::publish(custody).await;
 }

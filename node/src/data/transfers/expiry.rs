@@ -11,18 +11,19 @@ use swarm_volumes::{Snapshot, SnapshotKind};
 use tokio::time::{Instant, sleep};
 
 use super::report;
-use crate::core::Core;
 use crate::data::inventory;
+use crate::data::part::Custody;
+use crate::worker::Worker;
 
 const CHECK_EVERY: Duration = Duration::from_secs(3600);
 
 /// Never returns. Has no timer once nothing is left to expire.
-pub(super) async fn run(core: &Core) {
+pub(super) async fn run(custody: &Custody) {
     // A volume that this process has never known may only be missing from a restored state.
     let (mut known, mut ages) = (BTreeSet::new(), Ages::new());
     loop {
-        let (volumes, before) = (core.volumes.clone(), core.consensus.view());
-        let mut old = inventory::list_snapshots(core).await;
+        let (volumes, before) = (custody.volumes.clone(), custody.consensus.view());
+        let mut old = inventory::list_snapshots(custody).await;
         let select = move || {
             old.retain(|it| {
                 it.kind.expires()
@@ -30,33 +31,33 @@ pub(super) async fn run(core: &Core) {
             });
             old
         };
-        let mut old = core.work.run(select).await;
+        let mut old = custody.work.run(select).await;
         known.extend(existing(&before, &old));
         drop(before);
-        count_ages(core, &mut old, &mut ages).await;
+        count_ages(custody, &mut old, &mut ages).await;
         if old.is_empty() {
-            core.volumes.deletion().await;
+            custody.volumes.deletion().await;
             continue;
         }
 
-        report::catch_up(core).await;
-        let view = core.consensus.view();
+        report::catch_up(custody).await;
+        let view = custody.consensus.view();
         let earlier = std::mem::replace(&mut known, existing(&view, &old));
         for Snapshot { volume, name, kind, age, .. } in old {
             let step =
                 Step::Expire { name: &name, kind, age, was_known: earlier.contains(&volume) };
-            let Ok(verdict) = judge(&view, volume, core.id, step) else { continue };
-            let volumes = core.volumes.clone();
+            let Ok(verdict) = judge(&view, volume, custody.id, step) else { continue };
+            let volumes = custody.volumes.clone();
             if let Err(error) =
-                core.work.run(move || volumes.remove_snapshot(&verdict, volume, &name)).await
+                custody.work.run(move || volumes.remove_snapshot(&verdict, volume, &name)).await
             {
                 tracing::warn!(volume_id = %volume, %error, "cannot remove the old data of a volume yet");
             }
         }
         drop(view);
-        inventory::list_snapshots(core).await;
+        inventory::list_snapshots(custody).await;
 
-        let mut views = core.consensus.views();
+        let mut views = custody.consensus.views();
         let removal = async {
             views
                 .wait_for(|view| known.iter().any(|id| !view.objects.contains_key(id)))
@@ -66,7 +67,7 @@ pub(super) async fn run(core: &Core) {
         tokio::select! {
             biased;
             true = removal => {}
-            () = core.volumes.deletion() => {}
+            () = custody.volumes.deletion() => {}
             () = sleep(CHECK_EVERY) => {}
         }
     }
@@ -76,7 +77,7 @@ pub(super) async fn run(core: &Core) {
 type Ages = BTreeMap<(ObjectId, String), (Duration, Instant)>;
 
 /// Brings the ages of `snapshots` up to date. On a full disk, they advance only in memory.
-async fn count_ages(core: &Core, snapshots: &mut [Snapshot], ages: &mut Ages) {
+async fn count_ages(worker: &Worker, snapshots: &mut [Snapshot], ages: &mut Ages) {
     let mut earlier = std::mem::take(ages);
     for snapshot in snapshots.iter_mut().filter(|it| it.kind.expires() && it.age < KEPT) {
         let (key, stored) = ((snapshot.volume, snapshot.name.clone()), snapshot.age);
@@ -84,8 +85,8 @@ async fn count_ages(core: &Core, snapshots: &mut [Snapshot], ages: &mut Ages) {
         ages.insert(key, (first, since));
         snapshot.age = first + since.elapsed();
         if snapshot.age >= stored + CHECK_EVERY / 2 {
-            let (volumes, snapshot) = (core.volumes.clone(), snapshot.clone());
-            core.work.run(move || volumes.note_age(&snapshot)).await.ok();
+            let (volumes, snapshot) = (worker.volumes.clone(), snapshot.clone());
+            worker.work.run(move || volumes.note_age(&snapshot)).await.ok();
         }
     }
 }

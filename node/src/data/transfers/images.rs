@@ -6,15 +6,17 @@ use swarm_distribution::image_provider::{Image, ImageProvider};
 use swarm_distribution::pull_policy::pull_policy;
 use swarm_model::transfer::Transfer;
 
-use crate::core::Core;
+use crate::worker::Worker;
 
 /// The images stay on this node while the result is kept.
 ///
 /// # Errors
 /// Why a task would lack its image.
-pub(super) async fn provide(core: &Core, transfer: &Transfer) -> Result<Vec<Image>, String> {
-    let (view, mut held) = (core.consensus.view(), Vec::new());
-    let (Some(images), Some(from)) = (core.images.clone(), transfer.from) else { return Ok(held) };
+pub(super) async fn provide(worker: &Worker, transfer: &Transfer) -> Result<Vec<Image>, String> {
+    let (view, mut held) = (worker.consensus.view(), Vec::new());
+    let (Some(images), Some(from)) = (worker.images.clone(), transfer.from) else {
+        return Ok(held);
+    };
     let images: Arc<dyn ImageProvider> = Arc::new(images);
     let users: Vec<_> =
         transfer.users(&view, from).filter(|it| it.status.runs()).cloned().collect();

@@ -16,60 +16,66 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::report;
-use crate::core::Core;
+use crate::worker::Worker;
 
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
 /// Small writes are collected up to this size.
 const MESSAGE: usize = 256 << 10;
 
 /// Sends the files of a move to its target.
-pub(crate) async fn serve(core: Arc<Core>, caller: NodeId, hello: Bytes, stream: MessageStream) {
+pub(crate) async fn serve(
+    worker: Arc<Worker>,
+    caller: NodeId,
+    hello: Bytes,
+    stream: MessageStream,
+) {
     let Ok(id) = frame::decode::<ObjectId>(&hello) else { return };
-    if crate::propose::read_barrier(&core).await.is_err() {
+    if crate::propose::read_barrier(&worker).await.is_err() {
         return;
     }
-    let view = core.consensus.view();
+    let view = worker.consensus.view();
     let is_asked = |it: &&Arc<Transfer>| {
         it.is_move()
-            && (it.from, it.to) == (Some(core.id), caller)
+            && (it.from, it.to) == (Some(worker.id), caller)
             && !report::is_decided(&view, it)
     };
     let Some(transfer) = view.transfers.get(&id).filter(is_asked).cloned() else { return };
     drop(view);
-    converse(&core, transfer, stream).await.ok();
+    converse(&worker, transfer, stream).await.ok();
 }
 
 /// One attempt to fetch the files of a move, up to the last pass.
-pub(super) async fn fetch(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), Error> {
-    let (from, hello) = (transfer.from.unwrap_or(core.id), frame::encode(&transfer.id));
+pub(super) async fn fetch(worker: &Arc<Worker>, transfer: &Arc<Transfer>) -> Result<(), Error> {
+    let (from, hello) = (transfer.from.unwrap_or(worker.id), frame::encode(&transfer.id));
     let stream =
-        core.transport.open(from, Method::VolumeMove, hello, core.stretch(OPEN_WITHIN)).await;
-    converse(core, transfer.clone(), stream.map_err(|it| Error::Link(io::Error::other(it)))?).await
+        worker.transport.open(from, Method::VolumeMove, hello, worker.stretch(OPEN_WITHIN)).await;
+    converse(worker, transfer.clone(), stream.map_err(|it| Error::Link(io::Error::other(it)))?)
+        .await
 }
 
 /// Runs this node's side on a thread. Returns only when the thread has ended, even after a cancellation.
 async fn converse(
-    core: &Arc<Core>,
+    worker: &Arc<Worker>,
     transfer: Arc<Transfer>,
     stream: MessageStream,
 ) -> Result<(), Error> {
     let (id, cancel, (input, output)) =
-        (transfer.id, core.tasks.token().child_token(), Default::default());
+        (transfer.id, worker.tasks.token().child_token(), Default::default());
     let guard = cancel.clone().drop_guard();
     let mut link =
-        Link { core: core.clone(), transfer: transfer.clone(), stream, cancel, input, output };
+        Link { worker: worker.clone(), transfer: transfer.clone(), stream, cancel, input, output };
     let mut thread = tokio::task::spawn_blocking(move || {
-        let core = link.core.clone();
-        if transfer.to == core.id {
-            return core.volumes.fetch(&transfer, !report::is_filling(&core, id), &mut link);
+        let worker = link.worker.clone();
+        if transfer.to == worker.id {
+            return worker.volumes.fetch(&transfer, !report::is_filling(&worker, id), &mut link);
         }
-        core.volumes.send(&transfer, &mut link);
+        worker.volumes.send(&transfer, &mut link);
         link.stream.finish();
         Ok(())
     });
     let ended = tokio::select! {
         ended = &mut thread => ended,
-        () = report::until(core, id, report::is_decided) => {
+        () = report::until(worker, id, report::is_decided) => {
             drop(guard);
             thread.await
         }
@@ -78,7 +84,7 @@ async fn converse(
 }
 
 struct Link {
-    core: Arc<Core>,
+    worker: Arc<Worker>,
     transfer: Arc<Transfer>,
     stream: MessageStream,
     cancel: CancellationToken,
@@ -129,24 +135,29 @@ impl Peer for Link {
     }
 
     fn await_stop(&mut self) -> Result<(), Error> {
-        let Self { core, transfer, cancel, .. } = &*self;
+        let Self { worker, transfer, cancel, .. } = &*self;
         let stop = async {
-            if transfer.to == core.id {
-                return report::filled(core, transfer).await.map_err(Error::Other);
+            if transfer.to == worker.id {
+                return report::filled(worker, transfer).await.map_err(Error::Other);
             }
-            report::until(core, transfer.id, |_, it| it.step == TransferStep::Stopping).await;
+            report::until(worker, transfer.id, |_, it| it.step == TransferStep::Stopping).await;
             // A task either finds the seal, or was assigned before the replica catches up.
-            core.volumes.seal(transfer)?;
-            report::catch_up(core).await;
-            report::until(core, transfer.id, report::is_stopped).await;
-            report::await_orphans(core, transfer).await;
+            worker.volumes.seal(transfer)?;
+            report::catch_up(worker).await;
+            report::until(worker, transfer.id, report::is_stopped).await;
+            report::await_orphans(worker, transfer).await;
             Ok(())
         };
         let stopped = wait(cancel, stop.boxed_local()).map_err(Error::Link);
         // The transfer may have failed, and its files may have been removed, just before the seal was written.
-        if core.consensus.view().transfers.get(&transfer.id).is_some_and(|it| !it.occupies(core.id))
+        if worker
+            .consensus
+            .view()
+            .transfers
+            .get(&transfer.id)
+            .is_some_and(|it| !it.occupies(worker.id))
         {
-            core.volumes.forget_transfer(transfer.id)?;
+            worker.volumes.forget_transfer(transfer.id)?;
         }
         stopped?
     }

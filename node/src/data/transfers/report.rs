@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use crate::core::Core;
 use crate::data::volumes;
 use crate::propose;
+use crate::worker::Worker;
 
 /// The pause before a failed step is repeated.
 pub(super) const RETRY: Duration = Duration::from_millis(500);
@@ -75,14 +76,14 @@ pub(super) async fn filled(core: &Core, transfer: &Transfer) -> Result<(), Strin
 }
 
 /// Waits for the users that the cluster has given up, but that still run on this node.
-pub(super) async fn await_orphans(core: &Core, transfer: &Transfer) {
+pub(super) async fn await_orphans(worker: &Worker, transfer: &Transfer) {
     let has_orphan = || {
-        let view = core.consensus.view();
+        let view = worker.consensus.view();
         let folders = transfer.parts.iter().filter_map(|it| it.folder.as_ref());
         let writers = folders.flat_map(|it| swarm_data::folders::writers(&view, &it.path));
         let tasks = transfer.parts.iter().flat_map(|it| view.tasks_with(Feature::Uses(it.volume)));
         tasks.chain(writers.flat_map(|it| view.tasks_of(it.id))).any(|task| {
-            let status = core.board.get().and_then(|board| board.status(task.id));
+            let status = worker.board.get().and_then(|board| board.status(task.id));
             status.is_some_and(|it| !it.state.is_terminal())
                 && transfer.mount(&task.template, task.slot).is_some()
         })

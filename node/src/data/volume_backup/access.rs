@@ -6,19 +6,20 @@ use swarm_data::targets;
 use swarm_gate::backup_target;
 use swarm_model::backup::{BackupKeys, BackupPlan, BackupTarget};
 use swarm_model::id::ObjectId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_repository::{Backend, Control, Error, Repository, Snapshot};
 use tokio::runtime::Handle;
 
 use super::keys;
 use super::peer::Peer;
-use crate::core::Core;
+use crate::data::part::Custody;
 
 pub(super) const OFF: &str = "backups are off: set a target with --backup-to";
 
 /// What it takes to open the repositories of a plan.
 #[derive(Clone)]
 pub(super) struct Access {
-    pub(super) core: Arc<Core>,
+    pub(super) custody: Arc<Custody>,
     pub(super) id: ObjectId,
     pub(super) plan: Arc<BackupPlan>,
     pub(super) keys: BackupKeys,
@@ -28,19 +29,19 @@ pub(super) struct Access {
 impl Access {
     /// The rate of the policy applies only if `is_limited`.
     pub(super) async fn new(
-        core: &Arc<Core>,
+        custody: &Arc<Custody>,
         id: ObjectId,
         lent: Option<BackupKeys>,
         is_limited: bool,
     ) -> Result<Self, String> {
-        let plan = core.consensus.view().backups.get(&id).cloned().ok_or(OFF)?;
+        let plan = custody.consensus.view().backups.get(&id).cloned().ok_or(OFF)?;
         let keys = match lent {
             Some(keys) => keys,
-            None => keys::of(core, id, &plan).await?,
+            None => keys::of(custody, id, &plan).await?,
         };
         let control = Control::new(if is_limited { plan.policy.rate_bytes } else { 0 })
-            .with_keys(core.backups.keys.clone());
-        Ok(Self { core: core.clone(), id, plan, keys, control })
+            .with_keys(custody.backups.keys.clone());
+        Ok(Self { custody: custody.clone(), id, plan, keys, control })
     }
 
     /// This sends nothing yet.
@@ -48,14 +49,14 @@ impl Access {
         let BackupTarget::Node(node) = *place else {
             return backup_target::outside(place, &self.keys, &self.control);
         };
-        if !self.core.consensus.view().nodes.contains_key(&node) {
+        if !self.custody.consensus.view().nodes.contains_key(&node) {
             return Err(
                 "the node with the backups was removed: set another target with --backup-to"
                     .to_owned(),
             );
         }
         Ok(Arc::new(Peer {
-            core: self.core.clone(),
+            custody: self.custody.clone(),
             id: self.id,
             node,
             runtime: Handle::current(),
@@ -69,11 +70,11 @@ impl Access {
 
     /// The backup `name` in the repository `path`, at whichever place has it. Blocking.
     pub(super) fn find(&self, path: &str, name: &str) -> Result<(Repository, Snapshot), Error> {
-        let view = self.core.consensus.view();
+        let view = self.custody.consensus.view();
         let mut places = Vec::from_iter(
             self.plan.policy.targets().flat_map(|it| targets::for_reading(&view, it)),
         );
-        places.sort_by_key(|it| {
+        places.order_by_key(|it| {
             (matches!(it, BackupTarget::S3 { .. }), !targets::is_known(&self.plan, it))
         });
         let mut failure = Error::Files(format!("backup {name} no longer exists"));

@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use super::job::Job;
 use super::rest::{Moment, with_writers};
 use super::source::{Source, Temporary};
-use crate::core::Core;
+use crate::data::part::Custody;
 
 /// Completes the drafts or the snapshots among `sources`, during one rest of their writers.
 pub(super) fn capture(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     sources: &mut [(Arc<Job>, Source)],
 ) -> Result<Moment, String> {
     let (mut drafts, mut snapshots, mut resting, mut live) =
@@ -32,23 +32,24 @@ pub(super) fn capture(
     }
     resting.dedup();
     if resting.is_empty() {
-        return Moment::now(core, &live);
+        return Moment::now(custody, &live);
     } else if snapshots.is_empty() {
-        return complete(core, &resting, &mut drafts);
+        return complete(custody, &resting, &mut drafts);
     }
-    let name = format!("backup-{:x}", core.draw());
-    let (made, moment) = with_writers(core, &resting, |writers, limit| {
-        core.volumes.snapshot(
+    let name = format!("backup-{:x}", custody.draw());
+    let (made, moment) = with_writers(custody, &resting, |writers, limit| {
+        custody.volumes.snapshot(
             &resting,
             &name,
             SnapshotKind::Temporary,
-            core.clock.now(),
+            custody.clock.now(),
             limit,
             writers,
         )
     })?;
     let made = Vec::from_iter(
-        made.into_iter().map(|snapshot| Arc::new(Temporary { core: core.clone(), snapshot })),
+        made.into_iter()
+            .map(|snapshot| Arc::new(Temporary { worker: Arc::clone(custody), snapshot })),
     );
     for (id, place) in snapshots {
         *place = made.iter().find(|it| it.snapshot.volume == id).cloned();
@@ -57,7 +58,7 @@ pub(super) fn capture(
 }
 
 fn complete(
-    core: &Core,
+    custody: &Custody,
     ids: &[ObjectId],
     drafts: &mut [(&Job, &mut Draft)],
 ) -> Result<Moment, String> {
@@ -71,7 +72,7 @@ fn complete(
             other => Error::Other(other.to_string()),
         })
     };
-    let done = with_writers(core, ids, |writers, limit| {
+    let done = with_writers(custody, ids, |writers, limit| {
         converge(&mut || refresh(Pass::Live, None))?;
         writers.freeze().map_err(Error::Other)?;
         let read = refresh(Pass::Still(swarm_volumes::now()), Instant::now().checked_add(limit));

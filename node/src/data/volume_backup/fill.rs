@@ -15,11 +15,12 @@ use swarm_repository::{Error, Repository, Snapshot};
 use swarm_volumes::marks::local_content;
 
 use super::access::Access;
-use crate::core::Core;
 use crate::data::live_files;
+use crate::data::part::Custody;
 use crate::data::storage_quota::{await_turn, restore_budget};
 use crate::data::volumes::await_unused;
 use crate::propose;
+use crate::worker::Worker;
 
 /// A restore that fails with less than this beyond the disk's reserve has run out of room.
 const ROOM_MIN: u64 = 1 << 20;
@@ -27,34 +28,41 @@ const OVER_QUOTA: &str = "the restored files exceed the storage quota of the nam
                           snapshots with `swarm volume snapshot --rm`";
 
 /// Fills all parts of `transfer`.
-pub(crate) async fn restore(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Result<(), String> {
-    await_turn(core, transfer).await;
-    let (node, shared) = (core.clone(), transfer.clone());
-    let budget = core
+pub(crate) async fn restore(
+    custody: &Arc<Custody>,
+    transfer: &Arc<Transfer>,
+) -> Result<(), String> {
+    await_turn(custody, transfer).await;
+    let (node, shared) = (custody.clone(), transfer.clone());
+    let budget = custody
         .work
         .run(move || check_slots(&node, &shared).map(|()| restore_budget(&node, &shared)))
         .await?;
     let _hold = match transfer.parts.iter().any(|it| origin(it).is_ok_and(|it| it.discards_old)) {
-        true => Some(Box::pin(discard_old(core, transfer, budget.clone())).await?),
+        true => Some(Box::pin(discard_old(custody, transfer, budget.clone())).await?),
         false => None,
     };
     for (number, part) in transfer.parts.iter().enumerate() {
         if part.folder.is_some() {
-            Box::pin(fill_folder(core, transfer, number)).await?;
+            Box::pin(fill_folder(custody, transfer, number)).await?;
             continue;
         }
-        let (volumes, id) = (core.volumes.clone(), transfer.id);
-        let dir =
-            core.work.run(move || volumes.stage(id, number)).await.map_err(|it| it.to_string())?;
-        let Err(why) = fill(core, part, &dir, budget.clone()).await else { continue };
+        let (volumes, id) = (custody.volumes.clone(), transfer.id);
+        let dir = custody
+            .work
+            .run(move || volumes.stage(id, number))
+            .await
+            .map_err(|it| it.to_string())?;
+        let Err(why) = fill(custody, part, &dir, budget.clone()).await else { continue };
 
-        let volumes = core.volumes.clone();
-        let is_full = core.work.run(move || volumes.check_room_after(ROOM_MIN, 0).is_err()).await;
+        let volumes = custody.volumes.clone();
+        let is_full =
+            custody.work.run(move || volumes.check_room_after(ROOM_MIN, 0).is_err()).await;
         let Origin { repository, discards_old, .. } = origin(part)?;
         return Err(if !budget.has_room(0) {
             format!("{why}; {OVER_QUOTA}")
         } else if is_full
-            && transfer.from == Some(core.id)
+            && transfer.from == Some(custody.id)
             && !repository.is_empty()
             && !discards_old
         {
@@ -69,8 +77,12 @@ pub(crate) async fn restore(core: &Arc<Core>, transfer: &Arc<Transfer>) -> Resul
 }
 
 /// A folder is outside of the storage quotas.
-async fn fill_folder(core: &Arc<Core>, transfer: &Transfer, number: usize) -> Result<(), String> {
-    let (node, id, plan) = (core.clone(), transfer.id, transfer.parts[number].volume);
+async fn fill_folder(
+    custody: &Arc<Custody>,
+    transfer: &Transfer,
+    number: usize,
+) -> Result<(), String> {
+    let (node, id, plan) = (custody.clone(), transfer.id, transfer.parts[number].volume);
     let from = transfer.from;
     let prepare = move || {
         let view = node.consensus.view();
@@ -89,8 +101,8 @@ async fn fill_folder(core: &Arc<Core>, transfer: &Transfer, number: usize) -> Re
         }
         node.volumes.stage_folder(id, number, &path).map_err(|it| it.to_string())
     };
-    let stage = core.work.run(prepare).await?;
-    let view = core.consensus.view();
+    let stage = custody.work.run(prepare).await?;
+    let view = custody.consensus.view();
     let is_confined = swarm_data::folders::of_plan(&view, plan)
         .is_none_or(|it| swarm_agent::data::folders::is_confined(&view, &it.namespace));
     drop(view);
@@ -102,18 +114,18 @@ async fn fill_folder(core: &Arc<Core>, transfer: &Transfer, number: usize) -> Re
         }
         stage.sync().map_err(|it| Error::Files(it.to_string()))
     };
-    read_backup(core, &transfer.parts[number], unpack).await.map(drop)
+    read_backup(custody, &transfer.parts[number], unpack).await.map(drop)
 }
 
 /// All slots start once a vanished directory is back, so none may be left out of its restore.
-fn check_slots(core: &Core, transfer: &Transfer) -> Result<(), String> {
-    let view = core.consensus.view();
+fn check_slots(worker: &Worker, transfer: &Transfer) -> Result<(), String> {
+    let view = worker.consensus.view();
     for id in
-        transfer.parts.iter().map(|it| it.volume).filter(|it| core.volumes.find(*it).is_none())
+        transfer.parts.iter().map(|it| it.volume).filter(|it| worker.volumes.find(*it).is_none())
     {
         let is_restored =
             |slot| transfer.parts.iter().any(|it| it.volume == id && it.has_slot(slot));
-        if let Some(slot) = slots(&view, id, core.id).into_iter().find(|it| !is_restored(*it)) {
+        if let Some(slot) = slots(&view, id, worker.id).into_iter().find(|it| !is_restored(*it)) {
             return Err(format!(
                 "slot {slot} has lost its data on this node too, and would start empty: restore all slots of the \
                  node, with --node and without --slot"
@@ -128,14 +140,14 @@ fn origin(part: &TransferPart) -> Result<Origin<'_>, String> {
 }
 
 async fn fill(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     part: &TransferPart,
     into: &Path,
     budget: Arc<dyn Budget>,
 ) -> Result<(), String> {
     let (origin, into) = (origin(part)?, into.to_owned());
     if origin.repository.is_empty() {
-        let (volumes, id, name) = (core.volumes.clone(), source(part), origin.name.to_owned());
+        let (volumes, id, name) = (custody.volumes.clone(), source(part), origin.name.to_owned());
         let entries: Vec<String> = part.slots.values().cloned().collect();
         // The undoing of a restore must not fail because of the quota.
         let budget = origin.volume.map(|_| budget);
@@ -146,7 +158,7 @@ async fn fill(
             let missing = entries.iter().find(|it| !into.join(it).is_dir());
             missing.map_or(Ok(()), |it| Err(format!("snapshot {name} has no directory ./{it}/")))
         };
-        return core.work.run(copy).await;
+        return custody.work.run(copy).await;
     }
     let unpack = move |repository: &Repository, backup: &Snapshot, entry: &str| {
         let (dir, reserve) =
@@ -156,12 +168,12 @@ async fn fill(
         }
         repository.restore(backup, entry, &dir, reserve)
     };
-    read_backup(core, part, unpack).await.map(drop)
+    read_backup(custody, part, unpack).await.map(drop)
 }
 
 /// Calls the blocking `read` for each directory of the backup that `part` restores.
 async fn read_backup<T: Send + 'static>(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     part: &TransferPart,
     read: impl Fn(&Repository, &Snapshot, &str) -> Result<T, Error> + Send + 'static,
 ) -> Result<Vec<T>, String> {
@@ -169,14 +181,14 @@ async fn read_backup<T: Send + 'static>(
     let (path, name) = (origin.repository.to_owned(), origin.name.to_owned());
     let entries =
         Vec::from_iter(part.slots.values().cloned().chain(part.slots.is_empty().then(String::new)));
-    let access = Access::new(core, id, None, false).await?;
+    let access = Access::new(custody, id, None, false).await?;
     let _cancel = access.control.cancel_on_drop();
     let work = move || -> Result<Vec<T>, Error> {
         let (repository, backup) = access.find(&path, &name)?;
         entries.iter().map(|entry| read(&repository, &backup, entry)).collect()
     };
-    core.work.run(work).await.map_err(|error| {
-        let view = core.consensus.view();
+    custody.work.run(work).await.map_err(|error| {
+        let view = custody.consensus.view();
         let is_tenant = namespace(&view, id).is_some_and(|it| view.is_tenant(it));
         // This error names the target, which tenants must not learn.
         if is_tenant && matches!(error, Error::Unavailable(_)) {
@@ -190,39 +202,40 @@ async fn read_backup<T: Send + 'static>(
 /// Deletes the old data, once the backups have proven to be readable and to fit. If the restore fails later, the
 /// tasks find no directory, and wait.
 async fn discard_old(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     transfer: &Transfer,
     budget: Arc<dyn Budget>,
 ) -> Result<Hold, String> {
     let (step, mut needed) = (Step::Discard(transfer.id), 0);
     let mut restored = BTreeMap::<ObjectId, BTreeSet<String>>::new();
     for (number, part) in transfer.parts.iter().enumerate() {
-        judge(&core.consensus.view(), part.volume, core.id, step)?;
-        needed += read_backup(core, part, Repository::verify).await?.iter().sum::<u64>();
+        judge(&custody.consensus.view(), part.volume, custody.id, step)?;
+        needed += read_backup(custody, part, Repository::verify).await?.iter().sum::<u64>();
         restored.entry(part.volume).or_default().extend(part.slots.values().cloned());
         // An earlier daemon may have left a part of the new data.
-        let (volumes, id) = (core.volumes.clone(), transfer.id);
-        core.work.run(move || volumes.stage(id, number)).await.map_err(|it| it.to_string())?;
+        let (volumes, id) = (custody.volumes.clone(), transfer.id);
+        custody.work.run(move || volumes.stage(id, number)).await.map_err(|it| it.to_string())?;
     }
     if !budget.has_room(needed) {
         return Err(OVER_QUOTA.to_owned());
     }
-    let (ids, node) = (Vec::from_iter(restored.keys().copied()), core.clone());
-    core.work.run(move || check_exchange(&node, &restored, needed)).await?;
+    let (ids, node) = (Vec::from_iter(restored.keys().copied()), custody.clone());
+    custody.work.run(move || check_exchange(&node, &restored, needed)).await?;
 
     // A backup must not go on with a directory that is being emptied.
     drop(
-        core.backups
+        custody
+            .backups
             .busy
             .subscribe()
             .wait_for(|busy| !ids.iter().any(|id| busy.contains(id)))
             .await,
     );
-    let why = transfer.wait_reason(name(&core.consensus.view(), ids[0]));
-    let hold = core.holds.hold(ids.clone(), why);
-    await_unused(core, &hold).await;
-    propose::read_barrier(core).await.map_err(|it| it.to_string())?;
-    let (view, node) = (core.consensus.view(), core.clone());
+    let why = transfer.wait_reason(name(&custody.consensus.view(), ids[0]));
+    let hold = custody.holds.hold(ids.clone(), why);
+    await_unused(custody, &hold).await;
+    propose::read_barrier(custody).await.map_err(|it| it.to_string())?;
+    let (view, node) = (custody.consensus.view(), custody.clone());
     let delete = move || {
         ids.into_iter().try_for_each(|id| {
             let (verdict, volumes) = (judge(&view, id, node.id, step)?, &node.volumes);
@@ -231,17 +244,17 @@ async fn discard_old(
                 .map_err(|it| it.to_string())
         })
     };
-    core.work.run(delete).await.map(|()| hold)
+    custody.work.run(delete).await.map(|()| hold)
 }
 
 /// Checks that the `restored` entries replace all files of their volumes, and that `needed` bytes fit then.
 fn check_exchange(
-    core: &Core,
+    worker: &Worker,
     restored: &BTreeMap<ObjectId, BTreeSet<String>>,
     needed: u64,
 ) -> Result<(), String> {
     for (id, entries) in restored.iter().filter(|(_, entries)| !entries.is_empty()) {
-        let Some(dir) = core.volumes.find(*id) else { continue };
+        let Some(dir) = worker.volumes.find(*id) else { continue };
         for entry in std::fs::read_dir(dir.path).map_err(|it| it.to_string())? {
             let name = entry.map_err(|it| it.to_string())?.file_name();
             if !entries.contains(&*name.to_string_lossy()) {
@@ -251,8 +264,9 @@ fn check_exchange(
             }
         }
     }
-    let freed = restored.keys().map(|id| core.volumes.size(*id, &[])).sum();
-    core.volumes
+    let freed = restored.keys().map(|id| worker.volumes.size(*id, &[])).sum();
+    worker
+        .volumes
         .check_room_after(needed, freed)
         .map_err(|it| format!("{it}, even without the present data"))
 }

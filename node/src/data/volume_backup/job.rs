@@ -31,6 +31,7 @@ use crate::backup::stage;
 use crate::core::Core;
 use crate::data::inventory;
 use crate::data::live_files::LiveFiles;
+use crate::data::part::Custody;
 use crate::propose;
 
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -87,7 +88,7 @@ pub(super) struct Review {
 
 /// The methods that are not async block.
 pub(super) struct Job {
-    core: Arc<Core>,
+    custody: Arc<Custody>,
     pub(super) id: ObjectId,
     view: Arc<View>,
     access: Access,
@@ -102,36 +103,36 @@ pub(super) struct Job {
 
 impl Job {
     pub(super) async fn open(
-        core: &Arc<Core>,
+        custody: &Arc<Custody>,
         id: ObjectId,
         target: &BackupTarget,
         occasion: Occasion,
     ) -> Result<Self, String> {
         let is_new = matches!(occasion, Occasion::Asked(BackupRun { init: true, .. }));
-        let view = core.consensus.view();
-        let access = Access::new(core, id, None, true).await?;
+        let view = custody.consensus.view();
+        let access = Access::new(custody, id, None, true).await?;
         if access.plan.is_read_only {
             return Err(
                 "a drill only reads its target: set another one with --backup-to".to_owned()
             );
         }
-        let Progress { report: before, failures, .. } = progress(core, id, &access.plan).await;
+        let Progress { report: before, failures, .. } = progress(custody, id, &access.plan).await;
         let policy = &access.plan.policy;
         let target = policy
             .targets()
             .find(|it| *it == target)
             .ok_or_else(|| Error::Cancelled.to_string())?;
-        let place = targets::for_writing(&view, policy, target, (core.id, &before))?;
+        let place = targets::for_writing(&view, policy, target, (custody.id, &before))?;
         // While one of two targets fails, the other gets its backups on schedule.
         let is_current = policy.second_target.is_some()
-            && before.good_at.and_then(|it| next(policy, it)) > Some(core.clock.now());
+            && before.good_at.and_then(|it| next(policy, it)) > Some(custody.clock.now());
         let (path, may_init) = (
-            repositories::repository(&view, id, core.id),
+            repositories::repository(&view, id, custody.id),
             is_new || !targets::has_used(policy, &before, &place),
         );
         let (backend, password, control) =
             (access.backend(&place)?, access.keys.password.clone(), access.control.clone());
-        let has_earlier = !is_new && expects_backups(core, id, &access.plan, &place).await;
+        let has_earlier = !is_new && expects_backups(custody, id, &access.plan, &place).await;
         let parent = repositories::parent(&view, id);
         let open = move || match may_init {
             true if has_earlier && backend.list(&parent).is_ok_and(|it| it.is_empty()) => {
@@ -141,9 +142,9 @@ impl Job {
             false => Repository::open(backend, &path, &password, control),
         };
         let (target, name) = (target.clone(), targets::text(&view, &place));
-        match attend(core, id, &access, core.work.run(open)).await {
+        match attend(custody, id, &access, custody.work.run(open)).await {
             Ok(repository) => Ok(Self {
-                core: core.clone(),
+                custody: custody.clone(),
                 id,
                 view,
                 access,
@@ -168,11 +169,12 @@ impl Job {
         step: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> T {
         let job = self.clone();
-        attend(&self.core, self.id, &self.access, self.core.work.run(move || step(&job))).await
+        attend(&self.custody, self.id, &self.access, self.custody.work.run(move || step(&job)))
+            .await
     }
 
     pub(super) async fn outdated(&self) {
-        outdated(&self.core, self.id, &self.access.plan).await;
+        outdated(&self.custody, self.id, &self.access.plan).await;
     }
 
     pub(super) fn cancel_on_drop(&self) -> CancelGuard {
@@ -184,7 +186,7 @@ impl Job {
     }
 
     fn path(&self) -> String {
-        repositories::repository(&self.view, self.id, self.core.id)
+        repositories::repository(&self.view, self.id, self.custody.id)
     }
 
     fn explain(&self, error: &Error) -> String {
@@ -197,8 +199,8 @@ impl Job {
     /// Does what can be done for a volume before its writers rest.
     pub(super) fn begin(&self, has_reflinks: bool) -> Result<Source, Error> {
         let (volumes, failed) =
-            (&self.core.volumes, |it: swarm_volumes::Error| Error::Files(it.to_string()));
-        let files = LiveFiles::of(&self.core, self.id).map_err(Error::Files)?;
+            (&self.custody.volumes, |it: swarm_volumes::Error| Error::Files(it.to_string()));
+        let files = LiveFiles::of(&self.custody, self.id).map_err(Error::Files)?;
         if self.access.plan.policy.mode == BackupMode::Live {
             return Ok(Source::Live(files));
         } else if has_reflinks {
@@ -218,18 +220,18 @@ impl Job {
         moment: &Moment,
         mut run: Vec<ObjectId>,
     ) -> Result<RestorePoint, Error> {
-        let Self { core, id, access, repository, .. } = self;
-        judge(&moment.view, *id, core.id, Step::Capture).map_err(Error::Files)?;
+        let Self { custody, id, access, repository, .. } = self;
+        judge(&moment.view, *id, custody.id, Step::Capture).map_err(Error::Files)?;
         run.retain(|it| it != id);
         let tags = Tags {
-            slots: slots(&moment.view, *id, core.id),
+            slots: slots(&moment.view, *id, custody.id),
             is_live: access.plan.policy.mode == BackupMode::Live,
             epoch: tags::epoch(&moment.view),
             since_ms: access.plan.since.as_millis(),
             position: Some(moment.position),
             with: run,
         };
-        let (time_ms, host) = (moment.time.as_millis(), core.description.hostname.clone());
+        let (time_ms, host) = (moment.time.as_millis(), custody.description.hostname.clone());
         let about = Description { time_ms, host, tags: tags.write() };
         let made = match source {
             Source::Cluster(dir, state) => {
@@ -242,12 +244,16 @@ impl Job {
             Source::Snapshot(Some(copy)) => repository.backup(&copy.snapshot.path, &about),
             Source::Snapshot(None) => Err(Error::Files("there is no copy".to_owned())),
         };
-        Ok(points::of_backup(core, (&targets::text(&self.view, &self.place), &self.path()), &made?))
+        Ok(points::of_backup(
+            custody,
+            (&targets::text(&self.view, &self.place), &self.path()),
+            &made?,
+        ))
     }
 
     /// Makes room after a `failure`, or else reads data back if that is due.
     pub(super) fn review(&self, failure: Option<Error>) -> Review {
-        let now = self.core.clock.now();
+        let now = self.custody.clock.now();
         if let Some(failure) = failure {
             let must_repeat = matches!(failure, Error::Full(_))
                 && self.make_room(now).is_ok_and(|freed| freed > 0);
@@ -278,7 +284,7 @@ impl Job {
         made: Result<RestorePoint, Error>,
         review: Review,
     ) -> Result<RestorePoints, String> {
-        let (Self { core, id, .. }, now) = (self, self.core.clock.now());
+        let (Self { custody, id, .. }, now) = (self, self.custody.clock.now());
         if review.must_repeat && matches!(made, Err(Error::Full(_))) {
             // The unfinished backup must not take the room of other volumes.
             self.prune(now, true).ok();
@@ -299,9 +305,9 @@ impl Job {
             }
         }
         let mut warnings =
-            if *id == CLUSTER { stage::warnings(&keys::stage(core)) } else { Vec::new() };
+            if *id == CLUSTER { stage::warnings(&keys::stage(custody)) } else { Vec::new() };
         warnings.extend(warning);
-        if *id != CLUSTER && self.place == BackupTarget::Node(core.id) {
+        if *id != CLUSTER && self.place == BackupTarget::Node(custody.id) {
             let same = "the backups are on the same node as the data: use --backup-to another-node";
             warnings.push(same.to_owned());
         }
@@ -334,7 +340,7 @@ impl Job {
     }
 
     fn note_check(&self, now: Timestamp) {
-        self.core.backups.progress.send_modify(|all| {
+        self.custody.backups.progress.send_modify(|all| {
             all.entry(self.id).and_modify(|it| it.report.checked_at = Some(now));
         });
     }
@@ -342,7 +348,7 @@ impl Job {
     /// Removes the backups that the policy no longer keeps, and what failed runs have left. That reads all
     /// trees, so unless `is_urgent` it waits for the next day, or until a fifth of the backups can go.
     fn prune(&self, now: Timestamp, is_urgent: bool) -> Result<u64, Error> {
-        let Self { core, id, access, .. } = self;
+        let Self { custody, id, access, .. } = self;
         if self.occasion == Occasion::Restored {
             return Ok(0);
         }
@@ -354,25 +360,26 @@ impl Job {
             return Ok(0);
         }
         let step = Step::Prune(access.plan.version);
-        judge(&core.consensus.view(), *id, core.id, step)
+        judge(&custody.consensus.view(), *id, custody.id, step)
             .map_or(Ok(0), |verdict| self.forget(&verdict, &old))
     }
 
     /// Whether a linearizable read succeeds.
     fn is_current(&self) -> bool {
-        let (stop, read) = (self.core.tasks.token(), Box::pin(propose::read_barrier(&self.core)));
+        let (stop, read) =
+            (self.custody.tasks.token(), Box::pin(propose::read_barrier(&self.custody)));
         matches!(Handle::current().block_on(stop.run_until_cancelled(read)), Some(Ok(_)))
     }
 
     fn dated(&self, view: &View, time: Timestamp) -> Dated {
-        let position = self.core.inventory.positions.draw(&self.core.data_dir, view);
+        let position = self.custody.inventory.positions.draw(&self.custody.data_dir, view);
         Dated { time, run_ms: Some(position.run_ms) }
     }
 
     /// A failure does not fail the backup: a target node of an earlier version refuses these calls.
     fn prune_former_nodes(&self, now: Timestamp) {
         let (plan, places) = (&self.access.plan, targets::for_reading(&self.view, &self.target));
-        for node in former::nodes(&self.view, self.id, self.core.id) {
+        for node in former::nodes(&self.view, self.id, self.custody.id) {
             let Some(report) = plan.reports.get(&node) else { continue };
             let used = places.iter().filter(|it| targets::has_used(&plan.policy, report, it));
             for place in used.filter(|it| **it == self.target || !self.has_target(it)) {
@@ -384,19 +391,19 @@ impl Job {
     }
 
     fn prune_former(&self, node: NodeId, at: &BackupTarget, now: Timestamp) -> Result<u64, Error> {
-        let Self { core, id, access, .. } = self;
+        let Self { custody, id, access, .. } = self;
         let path = repositories::repository(&self.view, *id, node);
         let other = access.open(access.backend(at).map_err(Error::Unavailable)?, &path)?;
         let (all, own) = (other.snapshots()?, self.repository.snapshots()?);
-        let old = Vec::from_iter(all.iter().map(|it| points::of_backup(core, ("", &path), it)));
-        let own = Vec::from_iter(own.iter().map(|it| points::of_backup(core, ("", ""), it)));
+        let old = Vec::from_iter(all.iter().map(|it| points::of_backup(custody, ("", &path), it)));
+        let own = Vec::from_iter(own.iter().map(|it| points::of_backup(custody, ("", ""), it)));
         if !self.is_current() {
             return Ok(0);
         }
-        let (view, step) = (core.consensus.view(), Step::PruneFormer(access.plan.version, node));
-        let Ok(verdict) = judge(&view, *id, core.id, step) else { return Ok(0) };
+        let (view, step) = (custody.consensus.view(), Step::PruneFormer(access.plan.version, node));
+        let Ok(verdict) = judge(&view, *id, custody.id, step) else { return Ok(0) };
         let now = self.dated(&view, now);
-        let expired = former::expired(&view, *id, (core.id, &own[..]), (node, &old[..]), now);
+        let expired = former::expired(&view, *id, (custody.id, &own[..]), (node, &old[..]), now);
         let ids = Vec::from_iter(expired.into_iter().map(|index| all[index].id.clone()));
         verdict.assert_covers(*id, &Extent::Backups);
         if ids.is_empty() { Ok(0) } else { other.prune_as_guest(&ids) }
@@ -410,19 +417,19 @@ impl Job {
     /// The ids of the backups that may go, and the number of all. Those from which the live data descend stay, as
     /// the later runs may be incomplete.
     fn expired(&self, now: Timestamp) -> Result<(Vec<String>, usize), Error> {
-        let (core, all, view) =
-            (&self.core, self.repository.snapshots()?, self.core.consensus.view());
+        let (custody, all, view) =
+            (&self.custody, self.repository.snapshots()?, self.custody.consensus.view());
         let points =
-            Vec::from_iter(all.iter().map(|it| points::of_backup(core, ("", &self.path()), it)));
+            Vec::from_iter(all.iter().map(|it| points::of_backup(custody, ("", &self.path()), it)));
         let dates = Vec::from_iter(points.iter().map(Dated::of));
         let kept = retention::kept(self.access.plan.policy.keep, &dates, self.dated(&view, now));
-        let ancestors = inventory::own(core, &view, self.id).ancestors;
+        let ancestors = inventory::own(custody, &view, self.id).ancestors;
         // Another node may have restored one of these backups, and the data may have moved back since.
         let recorded = Copies::all(&view, self.id).into_iter().flat_map(|(_, it)| it.ancestors);
         let latest = recorded
             .max_by_key(|it| it.position)
             .filter(|it| it.is_restored && ancestors.iter().all(|own| own.position < it.position));
-        let own = slots(&view, self.id, core.id);
+        let own = slots(&view, self.id, custody.id);
         let is_needed = |point: &RestorePoint| {
             let newest = |slot| {
                 ancestors.iter().filter(|it| it.slots.contains(slot)).max_by_key(|it| it.position)

@@ -24,7 +24,7 @@ use swarm_repository::{Backend, Directory, Entry, FILE_MAX};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::core::Core;
+use crate::data::part::Custody;
 
 /// The target in the data directory of a node.
 const DIR: &str = "backups";
@@ -58,7 +58,7 @@ type Answer = Result<usize, (usize, String)>;
 
 /// The backend for the plan `id` on `node`.
 pub(super) struct Peer {
-    pub(super) core: Arc<Core>,
+    pub(super) custody: Arc<Custody>,
     pub(super) id: ObjectId,
     pub(super) node: NodeId,
     pub(super) runtime: Handle,
@@ -66,11 +66,15 @@ pub(super) struct Peer {
 
 impl Peer {
     fn call(&self, path: &str, verb: StoreVerb, bytes: Bytes) -> io::Result<Vec<u8>> {
-        let Self { core, id, node, runtime } = self;
+        let Self { custody, id, node, runtime } = self;
         let exchange = async {
             let hello = frame::encode(&(*id, path, verb));
-            let opened =
-                core.transport.open(*node, Method::BackupStore, hello, core.stretch(OPEN_DEADLINE));
+            let opened = custody.transport.open(
+                *node,
+                Method::BackupStore,
+                hello,
+                custody.stretch(OPEN_DEADLINE),
+            );
             let mut stream = opened.await.map_err(io::Error::other)?;
             // A refusal closes the stream early, and its answer has the reason.
             send(&mut stream, bytes.clone()).await.ok();
@@ -84,14 +88,17 @@ impl Peer {
                 }
             }
         };
-        let result = if *node == core.id {
-            perform(core, *node, (*id, path, verb), bytes.clone())
+        let result = if *node == custody.id {
+            perform(custody, *node, (*id, path, verb), bytes.clone())
         } else {
-            let ended = runtime.block_on(core.tasks.token().run_until_cancelled(exchange));
+            let ended = runtime.block_on(custody.tasks.token().run_until_cancelled(exchange));
             ended.unwrap_or_else(|| Err(io::Error::other("the daemon is stopping")))
         };
         result.map_err(|it| {
-            io::Error::new(it.kind(), format!("node {}: {it}", host(&core.consensus.view(), *node)))
+            io::Error::new(
+                it.kind(),
+                format!("node {}: {it}", host(&custody.consensus.view(), *node)),
+            )
         })
     }
 }
@@ -143,7 +150,7 @@ async fn receive(stream: &mut MessageStream, length: usize) -> io::Result<Vec<u8
 
 /// Serves one call.
 pub(crate) async fn serve(
-    core: Arc<Core>,
+    custody: Arc<Custody>,
     caller: NodeId,
     hello: Bytes,
     mut stream: MessageStream,
@@ -151,17 +158,17 @@ pub(crate) async fn serve(
     let Ok((id, path, verb)) = frame::decode::<(ObjectId, String, StoreVerb)>(&hello) else {
         return;
     };
-    let is_allowed = |view: &Arc<View>| check(view, core.id, caller, (id, &path, verb)).is_ok();
+    let is_allowed = |view: &Arc<View>| check(view, custody.id, caller, (id, &path, verb)).is_ok();
     // The caller's replica may be ahead.
     let is_allowed =
-        timeout(OPEN_DEADLINE, core.consensus.views().wait_for(is_allowed)).await.is_ok();
-    let _permit = core.backups.files.acquire().await;
+        timeout(OPEN_DEADLINE, custody.consensus.views().wait_for(is_allowed)).await.is_ok();
+    let _permit = custody.backups.files.acquire().await;
     let length = if let (StoreVerb::Write(length), true) = (verb, is_allowed) { length } else { 0 };
     let Ok(bytes) = receive(&mut stream, length).await else { return };
-    let node = core.clone();
+    let node = custody.clone();
     let result = match is_allowed {
         true => {
-            core.work.run(move || perform(&node, caller, (id, &path, verb), bytes.into())).await
+            custody.work.run(move || perform(&node, caller, (id, &path, verb), bytes.into())).await
         }
         false => Err(refusal()),
     };
@@ -215,16 +222,17 @@ fn check(
 
 /// Blocking.
 fn perform(
-    core: &Core,
+    custody: &Custody,
     caller: NodeId,
     call: (ObjectId, &str, StoreVerb),
     bytes: Bytes,
 ) -> io::Result<Vec<u8>> {
-    let ((id, path, verb), view, root) = (call, core.consensus.view(), core.data_dir.join(DIR));
-    let mut quota = check(&view, core.id, caller, call)?;
+    let ((id, path, verb), view, root) =
+        (call, custody.consensus.view(), custody.data_dir.join(DIR));
+    let mut quota = check(&view, custody.id, caller, call)?;
     std::fs::create_dir_all(&root)?;
     let (store, own) = (Directory::new(&root), written(&view, id, caller, path));
-    let sizes = || core.backups.stored.lock().unwrap_or_else(PoisonError::into_inner);
+    let sizes = || custody.backups.stored.lock().unwrap_or_else(PoisonError::into_inner);
     match verb {
         StoreVerb::List => {
             let all = Vec::from_iter(store.list(path)?.into_iter().map(|it| (it.name, it.size)));
@@ -257,7 +265,7 @@ fn perform(
             drop(sizes);
             if !root.join(parent(&view, id)).exists() {
                 // The new directory `root` must outlive a power cut, too.
-                std::fs::File::open(&core.data_dir)?.sync_all()?;
+                std::fs::File::open(&custody.data_dir)?.sync_all()?;
             }
             store.write(path, bytes)?;
         }

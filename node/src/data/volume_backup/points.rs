@@ -15,6 +15,7 @@ use swarm_volumes::SnapshotKind;
 
 use super::access::Access;
 use crate::core::Core;
+use crate::data::part::Custody;
 
 const LIST_DEADLINE: Duration = Duration::from_secs(300);
 
@@ -43,20 +44,20 @@ pub(super) fn of_backup(
 
 /// The backups of all nodes, as this node finds them at the target.
 pub(super) async fn backups(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     id: ObjectId,
     lent: Option<BackupKeys>,
 ) -> Result<RestorePoints, String> {
-    let access = Access::new(core, id, lent, false).await?;
+    let access = Access::new(custody, id, lent, false).await?;
     let _cancel = access.control.cancel_on_drop();
     let turn =
-        tokio::time::timeout(LIST_DEADLINE, core.backups.lists.clone().acquire_owned()).await;
+        tokio::time::timeout(LIST_DEADLINE, custody.backups.lists.clone().acquire_owned()).await;
     let turn = turn.map_err(|_late| "earlier lists still wait for their targets")?;
     let list = move || {
         let _turn = turn;
         at_targets(&access)
     };
-    let listed = tokio::time::timeout(LIST_DEADLINE, core.work.run(list)).await;
+    let listed = tokio::time::timeout(LIST_DEADLINE, custody.work.run(list)).await;
     listed.unwrap_or_else(|_late| {
         Err("the target has not listed its backups within 5 minutes".to_owned())
     })
@@ -64,7 +65,7 @@ pub(super) async fn backups(
 
 /// If one target has backups and no fault, the faults of the other do not stand in the way of a restore.
 fn at_targets(access: &Access) -> Result<RestorePoints, String> {
-    let (view, policy) = (access.core.consensus.view(), &access.plan.policy);
+    let (view, policy) = (access.custody.consensus.view(), &access.plan.policy);
     if targets::is_fixed(policy) {
         return at_place(access, &policy.target);
     }
@@ -93,7 +94,7 @@ fn at_targets(access: &Access) -> Result<RestorePoints, String> {
 }
 
 fn at_place(access: &Access, place: &BackupTarget) -> Result<RestorePoints, String> {
-    let (view, backend) = (access.core.consensus.view(), access.backend(place)?);
+    let (view, backend) = (access.custody.consensus.view(), access.backend(place)?);
     let (parent, stem) =
         (repositories::parent(&view, access.id), repositories::stem(&view, access.id));
     let place = targets::text(&view, place);
@@ -111,7 +112,7 @@ fn at_place(access: &Access, place: &BackupTarget) -> Result<RestorePoints, Stri
         match listed.map(|it| it.0) {
             Ok(found) => all.points.extend(found.iter().map(|it| RestorePoint {
                 by_name_only,
-                ..of_backup(&access.core, (&place, &path), it)
+                ..of_backup(&access.custody, (&place, &path), it)
             })),
             Err(Error::Missing) => {}
             Err(error) if by_name_only => locked = Some(format!("{path}: {error}")),
@@ -124,10 +125,11 @@ fn at_place(access: &Access, place: &BackupTarget) -> Result<RestorePoints, Stri
 }
 
 /// The snapshots on this node.
-pub(super) async fn snapshots(core: &Core, id: ObjectId) -> Vec<RestorePoint> {
-    let (all, view) = (crate::data::inventory::list_snapshots(core).await, core.consensus.view());
-    let directories = swarm_data::slot_directories::on(&view, id, core.id);
-    let (found_on, host) = (core.id, core.description.hostname.clone());
+pub(super) async fn snapshots(custody: &Custody, id: ObjectId) -> Vec<RestorePoint> {
+    let (all, view) =
+        (crate::data::inventory::list_snapshots(custody).await, custody.consensus.view());
+    let directories = swarm_data::slot_directories::on(&view, id, custody.id);
+    let (found_on, host) = (custody.id, custody.description.hostname.clone());
     let point = move |snapshot: swarm_volumes::Snapshot| {
         let kind = match snapshot.kind {
             SnapshotKind::Temporary => return None,
@@ -150,7 +152,8 @@ pub(super) async fn snapshots(core: &Core, id: ObjectId) -> Vec<RestorePoint> {
             ..RestorePoint::default()
         })
     };
-    core.work
+    custody
+        .work
         .run(move || all.into_iter().filter(|it| it.volume == id).filter_map(point).collect())
         .await
 }

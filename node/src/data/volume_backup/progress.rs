@@ -9,20 +9,21 @@ use swarm_model::id::ObjectId;
 use super::keys;
 use super::state::Progress;
 use crate::core::Core;
+use crate::data::part::Custody;
 
 /// This node's progress with a plan: from memory, from its disk, or from the cluster.
-pub(super) async fn progress(core: &Core, id: ObjectId, plan: &BackupPlan) -> Progress {
-    if let Some(known) = core.backups.of(id, plan) {
+pub(super) async fn progress(custody: &Custody, id: ObjectId, plan: &BackupPlan) -> Progress {
+    if let Some(known) = custody.backups.of(id, plan) {
         return known;
     }
-    let stored = keys::load(core, id, "report")
+    let stored = keys::load(custody, id, "report")
         .await
         .and_then(|it| swarm_net::frame::decode::<BackupReport>(&it).ok());
-    let reports = plan.reports.get(&core.id).cloned().into_iter().chain(stored);
+    let reports = plan.reports.get(&custody.id).cloned().into_iter().chain(stored);
     let report = reports.filter(|it| it.since == plan.since).max_by_key(|it| it.good_at);
     let report = report.unwrap_or(BackupReport { since: plan.since, ..BackupReport::default() });
-    let found = core.backups.of(id, plan).unwrap_or(Progress { report, ..Progress::default() });
-    core.backups.progress.send_modify(|all| drop(all.insert(id, found.clone())));
+    let found = custody.backups.of(id, plan).unwrap_or(Progress { report, ..Progress::default() });
+    custody.backups.progress.send_modify(|all| drop(all.insert(id, found.clone())));
     found
 }
 
@@ -75,9 +76,9 @@ impl Outcome {
     }
 }
 
-pub(super) async fn record(core: &Core, id: ObjectId, plan: &BackupPlan, outcome: &Outcome) {
+pub(super) async fn record(custody: &Custody, id: ObjectId, plan: &BackupPlan, outcome: &Outcome) {
     let Progress { mut report, mut failures, attempted, attempted_slots } =
-        progress(core, id, plan).await;
+        progress(custody, id, plan).await;
     report.error = swarm_alerts::one_line(
         &outcome.result().map_or_else(std::convert::identity, |it| it.warnings.join("; ")),
     );
@@ -87,20 +88,20 @@ pub(super) async fn record(core: &Core, id: ObjectId, plan: &BackupPlan, outcome
     if outcome.failures.is_empty() || outcome.has_failed_late && !outcome.places.is_empty() {
         failures = None;
     } else {
-        failures = Some((plan.version, core.clock.now(), failures.map_or(0, |it| it.2) + 1));
+        failures = Some((plan.version, custody.clock.now(), failures.map_or(0, |it| it.2) + 1));
     }
     if !report.error.is_empty() {
         tracing::warn!(volume_id = %id, error = report.error, "a backup has a problem");
     }
-    let before = used_targets(core, id).await;
+    let before = used_targets(custody, id).await;
     let used =
         plan.policy.targets().filter(|it| before.contains(it) || outcome.places.contains(it));
     let used = Vec::from_iter(used.cloned());
     if used != before {
-        keys::store(core, id, "targets", serde_json::to_vec(&used).unwrap_or_default()).await;
+        keys::store(custody, id, "targets", serde_json::to_vec(&used).unwrap_or_default()).await;
     }
-    keys::store(core, id, "report", swarm_net::frame::encode(&report).into()).await;
-    core.backups.progress.send_modify(|all| {
+    keys::store(custody, id, "report", swarm_net::frame::encode(&report).into()).await;
+    custody.backups.progress.send_modify(|all| {
         drop(all.insert(id, Progress { report, failures, attempted, attempted_slots }))
     });
 }

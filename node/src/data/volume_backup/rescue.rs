@@ -20,6 +20,7 @@ use super::absence::{Absence, sign_of_life};
 use super::points;
 use crate::backup::succession::Succession;
 use crate::core::Core;
+use crate::data::part::Custody;
 use crate::data::volumes;
 use crate::propose;
 
@@ -30,13 +31,13 @@ const RETRY: Duration = Duration::from_secs(300);
 type Holding = (NodeId, ObjectId);
 
 /// Watches for lost nodes. Only the leader acts.
-pub(super) async fn run(core: &Arc<Core>) {
-    let mut views = core.consensus.cluster_views();
+pub(super) async fn run(custody: &Arc<Custody>) {
+    let mut views = custody.consensus.cluster_views();
     // The times are this leader's own: after a power cut of the site, each node has its whole time to come back.
     let mut absent: BTreeMap<Holding, Absence> = BTreeMap::new();
-    let mut before = core.consensus.view();
+    let mut before = custody.consensus.view();
     loop {
-        let view = core.consensus.view();
+        let view = custody.consensus.view();
         absent.retain(|holding, _| !may_have_renewed(&before, &view, *holding));
         let lost = lost(&view);
         before = view;
@@ -47,11 +48,11 @@ pub(super) async fn run(core: &Arc<Core>) {
             }
             continue;
         }
-        let is_leader = core.leader() == Some(core.id);
+        let is_leader = custody.leader() == Some(custody.id);
         absent.retain(|key, _| is_leader && lost.iter().any(|(other, _)| other == key));
         let due =
-            if is_leader { Box::pin(probe(core, &lost, &mut absent)).await } else { Vec::new() };
-        let view = core.consensus.view();
+            if is_leader { Box::pin(probe(custody, &lost, &mut absent)).await } else { Vec::new() };
+        let view = custody.consensus.view();
         let mut sets = due.iter().map(|&(node, id)| (node, DataSet::of(&view, id, node).volumes));
         let ready = sets.find(|(node, ids)| {
             let is_ready = |id: &ObjectId| {
@@ -69,10 +70,11 @@ pub(super) async fn run(core: &Arc<Core>) {
             for &id in &ids {
                 absent.entry((node, id)).and_modify(|it| it.postpone(Instant::now() + RETRY));
             }
-            if let Err(error) = Box::pin(begin(core, &before, (node, &ids), silence)).await {
+            if let Err(error) = Box::pin(begin(custody, &before, (node, &ids), silence)).await {
                 tracing::warn!(node_id = %node, error, "cannot restore the volumes of a lost node");
                 for &id in &ids {
-                    report(core, (node, id), format!("--on-node-loss has failed: {error}")).await;
+                    report(custody, (node, id), format!("--on-node-loss has failed: {error}"))
+                        .await;
                 }
             }
         }
@@ -151,7 +153,7 @@ fn may_have_renewed(before: &View, after: &View, (node, id): Holding) -> bool {
 
 /// Begins to restore the data that the volumes have on the node `lost`, which had been silent up to `before`.
 async fn begin(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     before: &View,
     (lost, ids): (NodeId, &[ObjectId]),
     silence: Duration,
@@ -160,25 +162,25 @@ async fn begin(
         ids.iter().try_for_each(|id| judge(view, *id, lost, Step::Failover(silence)).map(drop))
     };
     check(before)?;
-    let dir = core.data_dir.clone();
+    let dir = custody.data_dir.clone();
     let is_left_out = before.cluster.as_ref().is_some_and(|it| it.left_out.contains_key(&lost));
     // The restore of a site chooses the instant and the nodes.
-    if is_left_out && core.work.run(move || Succession::load(&dir).is_some()).await {
+    if is_left_out && custody.work.run(move || Succession::load(&dir).is_some()).await {
         return Ok(());
     }
     let (wish, mut found) = (Wish { from: Some(lost), ..Wish::default() }, Vec::new());
     for &id in ids {
-        found.push((id, points::backups(core, id, None).await?));
+        found.push((id, points::backups(custody, id, None).await?));
     }
     // The node's watchdog may have renewed its lease between two probes.
-    if let Some(part) = sign_of_life(core, lost, failover_delay(before, ids[0], lost)).await {
+    if let Some(part) = sign_of_life(custody, lost, failover_delay(before, ids[0], lost)).await {
         return Err(format!(
             "the {part} of {} is still heard: turn it off, or mend its link",
             host(before, lost)
         ));
     }
-    propose::read_barrier(core).await.map_err(|it| it.to_string())?;
-    let (view, now) = (core.consensus.view(), core.clock.now());
+    propose::read_barrier(custody).await.map_err(|it| it.to_string())?;
+    let (view, now) = (custody.consensus.view(), custody.clock.now());
     if ids.iter().any(|id| may_have_renewed(before, &view, (lost, *id))) {
         return Ok(());
     }
@@ -190,8 +192,9 @@ async fn begin(
                 DataSet::of(&view, ids[0], lost).restore_command()
             ));
         }
-        let op = plan_restore(&view, ObjectId::from_raw(core.draw()), (from, &parts), &wish, now)?;
-        volumes::propose_own(core, op, None).await?;
+        let op =
+            plan_restore(&view, ObjectId::from_raw(custody.draw()), (from, &parts), &wish, now)?;
+        volumes::propose_own(custody, op, None).await?;
     }
     Ok(())
 }

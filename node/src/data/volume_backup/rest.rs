@@ -16,8 +16,8 @@ use swarm_runtime::Freeze;
 use swarm_volumes::{Error, Freezer};
 use tokio::runtime::Handle;
 
-use crate::core::Core;
 use crate::data::live_files::LiveFiles;
+use crate::data::part::Custody;
 use crate::data::volumes::await_unused;
 
 const FREEZE_MAX: Duration = Duration::from_secs(10);
@@ -37,21 +37,25 @@ pub(super) struct Moment {
 
 impl Moment {
     /// Fails if the files of `ids` on this node are not their live data.
-    pub(super) fn now(core: &Core, ids: &[ObjectId]) -> Result<Self, String> {
-        let (view, time) = (core.consensus.view(), core.clock.now());
-        ids.iter().try_for_each(|id| judge(&view, *id, core.id, Step::Capture).map(drop))?;
-        Ok(Self { time, position: core.inventory.positions.draw(&core.data_dir, &view), view })
+    pub(super) fn now(custody: &Custody, ids: &[ObjectId]) -> Result<Self, String> {
+        let (view, time) = (custody.consensus.view(), custody.clock.now());
+        ids.iter().try_for_each(|id| judge(&view, *id, custody.id, Step::Capture).map(drop))?;
+        Ok(Self {
+            time,
+            position: custody.inventory.positions.draw(&custody.data_dir, &view),
+            view,
+        })
     }
 }
 
 /// Runs `copy`, which gets the writers of `ids` and the time for which they may rest. Repeats a spoiled attempt.
 pub(super) fn with_writers<T>(
-    core: &Core,
+    custody: &Custody,
     ids: &[ObjectId],
     mut copy: impl FnMut(&mut dyn Freezer, Duration) -> Result<T, Error>,
 ) -> Result<(T, Moment), String> {
-    let view = core.consensus.view();
-    let dirs: Result<Vec<_>, _> = ids.iter().map(|id| LiveFiles::of(core, *id)).collect();
+    let view = custody.consensus.view();
+    let dirs: Result<Vec<_>, _> = ids.iter().map(|id| LiveFiles::of(custody, *id)).collect();
     let dirs = dirs?.into_iter().flat_map(|it| it.sources).collect();
     let stops =
         |id: &&ObjectId| view.backups.get(*id).is_some_and(|it| it.policy.mode == BackupMode::Stop);
@@ -59,7 +63,7 @@ pub(super) fn with_writers<T>(
         ids.iter().find(stops).map(|id| format!("volume {} is being backed up", name(&view, *id)));
     let limit = if stop_reason.is_some() { STOP_MAX } else { FREEZE_MAX };
     let mut rest = Rest {
-        core,
+        custody,
         ids,
         dirs,
         stop_reason,
@@ -82,7 +86,7 @@ pub(super) fn with_writers<T>(
 }
 
 struct Rest<'a> {
-    core: &'a Core,
+    custody: &'a Custody,
     ids: &'a [ObjectId],
     dirs: Vec<PathBuf>,
     /// Set if the tasks are stopped, and not frozen.
@@ -95,31 +99,31 @@ struct Rest<'a> {
 
 impl Freezer for Rest<'_> {
     fn freeze(&mut self) -> Result<(), String> {
-        let (core, tokio) = (self.core, Handle::current());
+        let (custody, tokio) = (self.custody, Handle::current());
         if let Some(why) = self.stop_reason.clone() {
-            let (hold, stop) = (core.holds.hold(self.ids.to_vec(), why), core.tasks.token());
+            let (hold, stop) = (custody.holds.hold(self.ids.to_vec(), why), custody.tasks.token());
             let quiet =
-                async { tokio::time::timeout(STOP_MAX, await_unused(core, &hold)).await.ok() };
+                async { tokio::time::timeout(STOP_MAX, await_unused(custody, &hold)).await.ok() };
             tokio
                 .block_on(stop.run_until_cancelled(quiet))
                 .flatten()
                 .ok_or("the tasks have not stopped")?;
-            (self.moment, self.hold) = (Some(Moment::now(core, self.ids)?), Some(hold));
+            (self.moment, self.hold) = (Some(Moment::now(custody, self.ids)?), Some(hold));
             // A folder may have further writers, which use none of the volumes.
             if self
                 .ids
                 .iter()
-                .all(|id| swarm_data::folders::of_plan(&core.consensus.view(), *id).is_none())
+                .all(|id| swarm_data::folders::of_plan(&custody.consensus.view(), *id).is_none())
             {
                 return Ok(());
             }
         }
         let hold = self.hold.take();
-        let turn = core.backups.freezing.lock().unwrap_or_else(PoisonError::into_inner);
+        let turn = custody.backups.freezing.lock().unwrap_or_else(PoisonError::into_inner);
         // This writes to the disk, which must not prolong the freeze.
-        self.moment = Some(Moment::now(core, self.ids)?);
+        self.moment = Some(Moment::now(custody, self.ids)?);
         let (mut freeze, mut writers) = (Freeze::new(self.dirs.clone()), Vec::new());
-        for runtime in core.runtimes.iter() {
+        for runtime in custody.runtimes.iter() {
             writers.extend(
                 tokio.block_on(runtime.writers(self.dirs.clone())).map_err(|it| it.to_line())?,
             );
@@ -139,8 +143,10 @@ impl Freezer for Rest<'_> {
         if self.is_spoiled {
             return Err("a task was thawed or ended during the copy: try again".to_owned());
         }
-        let view = self.core.consensus.view();
-        self.ids.iter().try_for_each(|id| judge(&view, *id, self.core.id, Step::Capture).map(drop))
+        let view = self.custody.consensus.view();
+        self.ids
+            .iter()
+            .try_for_each(|id| judge(&view, *id, self.custody.id, Step::Capture).map(drop))
     }
 
     fn position(&self) -> Option<Position> {

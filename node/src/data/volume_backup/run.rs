@@ -16,8 +16,9 @@ use super::job::{Job, Occasion, Review};
 use super::progress::{Outcome, record};
 use super::source::Source;
 use super::{keys, snapshot};
-use crate::core::Core;
 use crate::data::live_files::LiveFiles;
+use crate::data::part::Custody;
+use crate::worker::Worker;
 
 type Results = BTreeMap<ObjectId, Outcome>;
 /// The backups, by the positions of their jobs.
@@ -25,11 +26,11 @@ type Made = BTreeMap<usize, Result<RestorePoint, Error>>;
 
 /// Starts a run for the plans that the caller has claimed. It goes on if the caller stops waiting.
 pub(super) fn start(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     ids: Vec<ObjectId>,
     occasion: Occasion,
 ) -> oneshot::Receiver<Results> {
-    let ((done, results), node) = (oneshot::channel(), core.clone());
+    let ((done, results), node) = (oneshot::channel(), custody.clone());
     let work = async move {
         let view = node.consensus.view();
         let results = run(&node, &ids, occasion).await;
@@ -47,31 +48,34 @@ pub(super) fn start(
         node.backups.busy.send_modify(|busy| busy.retain(|it| !ids.contains(it)));
         done.send(results).ok();
     };
-    let stop = core.tasks.token();
+    let stop = custody.tasks.token();
     let work = Box::pin(work);
-    core.tasks.spawn("backup", async move { stop.run_until_cancelled(work).await.unwrap_or(()) });
+    custody
+        .tasks
+        .spawn("backup", async move { stop.run_until_cancelled(work).await.unwrap_or(()) });
     results
 }
 
-async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results {
+async fn run(custody: &Arc<Custody>, ids: &[ObjectId], occasion: Occasion) -> Results {
     let (mut results, mut jobs) = (Results::new(), Vec::new());
     // No task is frozen for a target that does not answer.
     for &id in ids {
-        let Some(plan) = core.consensus.view().backups.get(&id).cloned() else {
+        let Some(plan) = custody.consensus.view().backups.get(&id).cloned() else {
             results.entry(id).or_default().failures.push(super::access::OFF.to_owned());
             continue;
         };
-        let node = core.clone();
+        let node = custody.clone();
         if plan.policy.folder().is_some()
-            && let Err(why) = core.work.run(move || LiveFiles::of(&node, id).map(drop)).await
+            && let Err(why) = custody.work.run(move || LiveFiles::of(&node, id).map(drop)).await
         {
             results.entry(id).or_default().failures.push(why);
             continue;
         }
-        let targets = swarm_data::targets::of_run(&core.consensus.view(), &plan.policy, core.id);
+        let targets =
+            swarm_data::targets::of_run(&custody.consensus.view(), &plan.policy, custody.id);
         for target in targets {
-            let _turn = core.backups.runs.acquire().await;
-            match Job::open(core, id, target, occasion).await {
+            let _turn = custody.backups.runs.acquire().await;
+            match Job::open(custody, id, target, occasion).await {
                 Ok(job) => jobs.push(Arc::new(job)),
                 Err(why) => results.entry(id).or_default().failures.push(why),
             }
@@ -88,7 +92,7 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results 
     let opened = Vec::from_iter(jobs.iter().map(|it| it.id));
     let with_command = if occasion == Occasion::Restored { &[][..] } else { &opened };
     let prepared = tokio::select! {
-        prepared = snapshot::prepare(core, with_command) => prepared,
+        prepared = snapshot::prepare(custody, with_command) => prepared,
         _ = select_all(jobs.iter().map(|job| Box::pin(job.outdated()))) => Err(Error::Cancelled.to_string()),
     };
     if let Err(why) = prepared {
@@ -96,8 +100,8 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results 
         return results;
     }
 
-    let _turn = core.backups.runs.acquire().await;
-    let mut made = Box::pin(save(core, &jobs, ids)).await;
+    let _turn = custody.backups.runs.acquire().await;
+    let mut made = Box::pin(save(custody, &jobs, ids)).await;
     let reviews = jobs.iter().zip(made.values()).map(|(job, made)| {
         let failure = made.as_ref().err().cloned();
         job.work(move |job| job.review(failure))
@@ -105,7 +109,7 @@ async fn run(core: &Arc<Core>, ids: &[ObjectId], occasion: Occasion) -> Results 
     let reviews = join_all(reviews).await;
     // The volumes are saved again together, so that the run shows one instant.
     if reviews.iter().any(|it| it.must_repeat) {
-        made = Box::pin(save(core, &jobs, ids)).await;
+        made = Box::pin(save(custody, &jobs, ids)).await;
     }
     conclude(&jobs, &made, reviews, &mut results).await;
     results
@@ -141,16 +145,16 @@ async fn conclude(jobs: &[Arc<Job>], made: &Made, reviews: Vec<Review>, results:
 }
 
 /// Makes a backup for each job. The run is complete if each of `ids` has got one.
-async fn save(core: &Arc<Core>, jobs: &[Arc<Job>], ids: &[ObjectId]) -> Made {
+async fn save(custody: &Arc<Custody>, jobs: &[Arc<Job>], ids: &[ObjectId]) -> Made {
     let (volumes, mut made, mut sources, mut numbers) =
-        (core.volumes.clone(), Made::new(), Vec::new(), Vec::new());
-    let are_volumes = ids.iter().all(|id| core.consensus.view().objects.contains_key(id));
-    let has_reflinks = are_volumes && core.work.run(move || volumes.has_reflinks()).await;
-    let state = &if ids == [CLUSTER] { Some(stage_cluster(core).await) } else { None };
+        (custody.volumes.clone(), Made::new(), Vec::new(), Vec::new());
+    let are_volumes = ids.iter().all(|id| custody.consensus.view().objects.contains_key(id));
+    let has_reflinks = are_volumes && custody.work.run(move || volumes.has_reflinks()).await;
+    let state = &if ids == [CLUSTER] { Some(stage_cluster(custody).await) } else { None };
     let begun = jobs.iter().map(|job| async move {
         match state.clone() {
             Some(state) => {
-                state.map(|it| Source::Cluster(keys::stage(core), it)).map_err(Error::Files)
+                state.map(|it| Source::Cluster(keys::stage(custody), it)).map_err(Error::Files)
             }
             None => job.work(move |job| job.begin(has_reflinks)).await,
         }
@@ -166,8 +170,8 @@ async fn save(core: &Arc<Core>, jobs: &[Arc<Job>], ids: &[ObjectId]) -> Made {
     }
 
     let (node, cancels) =
-        (core.clone(), Vec::from_iter(jobs.iter().map(|job| job.cancel_on_drop())));
-    let (moment, sources) = core.work.run(move || (capture(&node, &mut sources), sources)).await;
+        (custody.clone(), Vec::from_iter(jobs.iter().map(|job| job.cancel_on_drop())));
+    let (moment, sources) = custody.work.run(move || (capture(&node, &mut sources), sources)).await;
     cancels.into_iter().for_each(|it| it.disarm());
     let stored =
         sources.into_iter().map(|(job, source)| {
@@ -194,19 +198,19 @@ async fn save(core: &Arc<Core>, jobs: &[Arc<Job>], ids: &[ObjectId]) -> Made {
             },
         ))
     });
-    core.inventory.descend(ancestors.collect::<Option<_>>().unwrap_or_default());
+    custody.inventory.descend(ancestors.collect::<Option<_>>().unwrap_or_default());
     made
 }
 
 /// Writes the files of the cluster's backup. Returns the one with the state.
-async fn stage_cluster(core: &Arc<Core>) -> Result<Arc<Mutex<std::fs::File>>, String> {
-    let dir = keys::stage(core);
+async fn stage_cluster(worker: &Arc<Worker>) -> Result<Arc<Mutex<std::fs::File>>, String> {
+    let dir = keys::stage(worker);
     let empty = move || {
         use std::os::unix::fs::DirBuilderExt as _;
         swarm_runtime::remove_tree(&dir)?;
         std::fs::DirBuilder::new().mode(0o700).recursive(true).create(&dir)
     };
-    core.work.run(empty).await.map_err(|it| format!("cannot prepare the backup: {it}"))?;
-    let state = Box::pin(crate::backup::stage::fill(core, &keys::stage(core))).await?;
+    worker.work.run(empty).await.map_err(|it| format!("cannot prepare the backup: {it}"))?;
+    let state = Box::pin(crate::backup::stage::fill(worker, &keys::stage(worker))).await?;
     Ok(Arc::new(Mutex::new(state)))
 }

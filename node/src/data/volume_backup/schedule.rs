@@ -22,6 +22,7 @@ use super::state::Progress;
 use super::{keys, rescue, run};
 use crate::core::Core;
 use crate::data::inventory;
+use crate::data::part::Custody;
 
 /// The longest sleep while there is a plan: the wall clock may jump, and a leader may come back.
 const TICK: Duration = Duration::from_secs(15);
@@ -38,40 +39,40 @@ const KEEP_TIME_EVERY: Duration = Duration::from_secs(1800);
 const RESTORED_ATTEMPTS: u32 = 5;
 
 /// Runs until the daemon exits.
-pub(crate) async fn run(core: Arc<Core>) {
-    let mut views = core.consensus.cluster_views();
+pub(crate) async fn run(custody: Arc<Custody>) {
+    let mut views = custody.consensus.cluster_views();
     let work = async {
         while views.wait_for(|it| !it.backups.is_empty()).await.is_ok() {
             tokio::select! {
-                () = Box::pin(follow(&core)) => {}
-                () = Box::pin(report(&core)) => {}
-                () = Box::pin(keep_time(&core)) => {}
-                () = Box::pin(rescue::run(&core)) => {}
+                () = Box::pin(follow(&custody)) => {}
+                () = Box::pin(report(&custody)) => {}
+                () = Box::pin(keep_time(&custody)) => {}
+                () = Box::pin(rescue::run(&custody)) => {}
             }
             sleep(Duration::from_millis(100)).await;
         }
     };
-    core.tasks.token().run_until_cancelled(work).await;
+    custody.tasks.token().run_until_cancelled(work).await;
 }
 
 /// Stores the running time, so that a box that is turned off each night still ages its backups.
-async fn keep_time(core: &Arc<Core>) {
+async fn keep_time(custody: &Arc<Custody>) {
     loop {
         sleep(KEEP_TIME_EVERY).await;
-        inventory::position(core).await;
+        inventory::position(custody).await;
     }
 }
 
 /// Returns when no plan is left.
-async fn follow(core: &Arc<Core>) {
-    let (mut views, mut busy) = (core.consensus.views(), core.backups.busy.subscribe());
+async fn follow(custody: &Arc<Custody>) {
+    let (mut views, mut busy) = (custody.consensus.views(), custody.backups.busy.subscribe());
     let (mut before, mut changed_at) = (Arc::<View>::default(), None);
     loop {
         let (view, mut pause) = (views.borrow().clone(), TICK);
         for id in before.backups.keys().filter(|it| !view.backups.contains_key(*it)) {
-            let dir = keys::dir(core, *id);
-            core.work.run(move || swarm_runtime::remove_tree(&dir)).await.ok();
-            core.backups.progress.send_modify(|all| drop(all.remove(id)));
+            let dir = keys::dir(custody, *id);
+            custody.work.run(move || swarm_runtime::remove_tree(&dir)).await.ok();
+            custody.backups.progress.send_modify(|all| drop(all.remove(id)));
         }
         if view.backups.is_empty() {
             return;
@@ -87,22 +88,22 @@ async fn follow(core: &Arc<Core>) {
                 .keys()
                 .any(|id| *id != CLUSTER && layout(&before, *id) != layout(&view, *id))
         {
-            changed_at = Some(core.clock.now());
+            changed_at = Some(custody.clock.now());
         }
-        for (id, plan) in own(core, &view) {
+        for (id, plan) in own(custody, &view) {
             if before.backups.get(&id).is_none_or(|it| it.version != plan.version) {
                 // The managers may be gone when the backup is due.
-                keys::of(core, id, &plan).await.ok();
+                keys::of(custody, id, &plan).await.ok();
             }
             if busy.borrow().contains(&id) || is_in_transfer(&view, id) {
                 continue;
             }
-            let mut progress = progress(core, id, &plan).await;
+            let mut progress = progress(custody, id, &plan).await;
             if id == CLUSTER {
                 progress.report.good_at =
                     progress.report.good_at.max(plan.reports.values().find_map(|it| it.good_at));
             }
-            let now = core.clock.now();
+            let now = custody.clock.now();
             // The restore of a site finds the volumes' backups through that of the cluster.
             let is_outdated = id == CLUSTER
                 && progress.failures.is_none()
@@ -116,7 +117,7 @@ async fn follow(core: &Arc<Core>) {
             if !wait.is_zero() {
                 pause = pause.min(wait);
             }
-            consider(core, &view, id, &progress, wait.is_zero());
+            consider(custody, &view, id, &progress, wait.is_zero());
         }
         let is_new = |it: &Arc<View>| {
             !(it.backups.ptr_eq(&view.backups)
@@ -146,14 +147,14 @@ fn cluster_keys(view: &View) -> impl PartialEq {
 /// Starts a run if one `is_due`, or if the data were restored since the last one: a site that is restored from the
 /// target alone must not return to the data that a user has rejected. A new slot that has to fail over
 /// starts one, too, and so do data that have moved back here.
-fn consider(core: &Arc<Core>, view: &View, id: ObjectId, progress: &Progress, is_due: bool) {
-    let last = inventory::own(core, view, id).ancestors.into_iter().max_by_key(|it| it.position);
+fn consider(custody: &Arc<Custody>, view: &View, id: ObjectId, progress: &Progress, is_due: bool) {
+    let last = inventory::own(custody, view, id).ancestors.into_iter().max_by_key(|it| it.position);
     let former = Copies::all(view, id).into_iter().filter(|(node, _)| !holds(view, id, *node));
     let elsewhere = former.flat_map(|(_, it)| it.ancestors).map(|it| it.position).max();
     let has_returned =
         last.as_ref().is_some_and(|it| elsewhere > Some(it.position).max(progress.attempted));
     let is_due = is_due || has_returned && id != CLUSTER;
-    let (restore, ids) = (last.filter(|it| it.is_restored), backup_group(view, id, core.id));
+    let (restore, ids) = (last.filter(|it| it.is_restored), backup_group(view, id, custody.id));
     let is_new = restore.as_ref().is_some_and(|it| Some(it.position) > progress.attempted);
     // Tasks that have just started are not stopped again if the target has their data.
     let is_saved = restore
@@ -163,7 +164,7 @@ fn consider(core: &Arc<Core>, view: &View, id: ObjectId, progress: &Progress, is
     let stops = ids
         .iter()
         .any(|it| view.backups.get(it).is_some_and(|it| it.policy.mode == BackupMode::Stop));
-    let unsaved = unsaved_slots(view, id, core.id);
+    let unsaved = unsaved_slots(view, id, custody.id);
     let occasion = match progress.failures {
         _ if is_new && !(stops && is_saved) => Occasion::Restored,
         _ if !is_due && unsaved.iter().all(|it| progress.attempted_slots.contains(it)) => return,
@@ -171,14 +172,14 @@ fn consider(core: &Arc<Core>, view: &View, id: ObjectId, progress: &Progress, is
         Some(_) => Occasion::Retry,
         None => Occasion::Asked(BackupRun::default()),
     };
-    if !ids.iter().any(|it| is_in_transfer(view, *it)) && core.backups.claim(&ids) {
-        core.backups.progress.send_modify(|all| {
+    if !ids.iter().any(|it| is_in_transfer(view, *it)) && custody.backups.claim(&ids) {
+        custody.backups.progress.send_modify(|all| {
             all.entry(id).and_modify(|it| {
                 (it.attempted, it.attempted_slots) =
                     (restore.map(|it| it.position).max(elsewhere), unsaved)
             });
         });
-        drop(run::start(core, ids, occasion));
+        drop(run::start(custody, ids, occasion));
     }
 }
 
@@ -206,34 +207,34 @@ fn due(plan: &BackupPlan, progress: &Progress, now: Timestamp) -> Option<Timesta
 }
 
 /// Sends the results that the cluster lacks.
-async fn report(core: &Core) {
-    let mut changes = core.backups.progress.subscribe();
+async fn report(custody: &Custody) {
+    let mut changes = custody.backups.progress.subscribe();
     loop {
-        for (id, _plan) in own(core, &core.consensus.view()) {
-            publish(core, id).await;
+        for (id, _plan) in own(custody, &custody.consensus.view()) {
+            publish(custody, id).await;
         }
         drop(tokio::time::timeout(TICK, changes.changed()).await);
     }
 }
 
-pub(super) async fn publish(core: &Core, id: ObjectId) {
-    let Some(plan) = core.consensus.view().backups.get(&id).cloned() else { return };
-    let Some(Progress { report, failures, .. }) = core.backups.of(id, &plan) else { return };
+pub(super) async fn publish(custody: &Custody, id: ObjectId) {
+    let Some(plan) = custody.consensus.view().backups.get(&id).cloned() else { return };
+    let Some(Progress { report, failures, .. }) = custody.backups.of(id, &plan) else { return };
     let known =
-        if id == CLUSTER { plan.reports.values().next() } else { plan.reports.get(&core.id) };
+        if id == CLUSTER { plan.reports.values().next() } else { plan.reports.get(&custody.id) };
     let known = known.cloned().unwrap_or_default();
     let is_known = if id == CLUSTER
         && known.good_at > report.good_at
-        && known.good_at <= Some(core.clock.now())
+        && known.good_at <= Some(custody.clock.now())
     {
         // Another manager has made a backup since.
         failures.is_none_or(|it| Some(it.1) < known.good_at) || known.error == report.error
     } else {
         (known.good_at, &known.error) == (report.good_at, &report.error)
     };
-    if !is_known && core.leader().is_some() {
-        let op = Op::Backups(id, Box::new(BackupEdit::Report(core.id, report)));
-        Box::pin(crate::data::volumes::propose_own(core, op, None)).await.ok();
+    if !is_known && custody.leader().is_some() {
+        let op = Op::Backups(id, Box::new(BackupEdit::Report(custody.id, report)));
+        Box::pin(crate::data::volumes::propose_own(custody, op, None)).await.ok();
     }
 }
 

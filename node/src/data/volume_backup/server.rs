@@ -8,6 +8,7 @@ use swarm_data::data_set::backup_group;
 use swarm_data::holders::{holds, namespace};
 use swarm_gate::remote::backups::{BackupAsk, BackupOrder, RestorePoints};
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_net::frame;
 use swarm_net::transport::MessageStream;
 use swarm_runtime::chunk::{Chunk, Ended};
@@ -17,6 +18,7 @@ use super::job::Occasion;
 use super::{keys, points, run, schedule, snapshot};
 use crate::core::Core;
 use crate::data::inventory;
+use crate::data::part::Custody;
 
 const CATCH_UP: Duration = Duration::from_secs(5);
 /// This many backups fit into an answer.
@@ -36,11 +38,11 @@ pub(crate) async fn lend_keys(core: &Core, to: NodeId, ask: &mut BackupAsk) {
     }
 }
 
-pub(crate) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
+pub(crate) async fn serve(custody: Arc<Custody>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode(&hello) else { return };
     let (mut sender, receiver) = stream.split();
     let work = async {
-        let ended = match perform(&core, ask).await {
+        let ended = match perform(&custody, ask).await {
             Ok(answer) => {
                 Ended { code: 0, message: serde_json::to_string(&answer).unwrap_or_default() }
             }
@@ -49,61 +51,63 @@ pub(crate) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) 
         drop(sender.send(Chunk::Ended(ended).to_message()).await);
         sender.finish();
     };
-    core.answer(receiver, Box::pin(work)).await;
+    custody.answer(receiver, Box::pin(work)).await;
 }
 
 async fn perform(
-    core: &Arc<Core>,
+    custody: &Arc<Custody>,
     BackupAsk { id, revision, order }: BackupAsk,
 ) -> Result<RestorePoints, String> {
     drop(
         timeout(
-            core.stretch(CATCH_UP),
-            core.consensus.views().wait_for(|it| it.revision >= revision),
+            custody.stretch(CATCH_UP),
+            custody.consensus.views().wait_for(|it| it.revision >= revision),
         )
         .await,
     );
     let mut answer = RestorePoints::default();
     match order {
-        BackupOrder::Snapshots => answer.points = points::snapshots(core, id).await,
-        BackupOrder::Backups(lent) => answer = points::backups(core, id, lent).await?,
+        BackupOrder::Snapshots => answer.points = points::snapshots(custody, id).await,
+        BackupOrder::Backups(lent) => answer = points::backups(custody, id, lent).await?,
         BackupOrder::Snapshot(name, mut ids) => {
             ids.push(id);
-            snapshot::prepare(core, &ids).await?;
-            snapshot::take(core, ids, name.clone()).await?;
-            answer
-                .points
-                .extend(points::snapshots(core, id).await.into_iter().find(|it| it.name == name));
+            snapshot::prepare(custody, &ids).await?;
+            snapshot::take(custody, ids, name.clone()).await?;
+            answer.points.extend(
+                points::snapshots(custody, id).await.into_iter().find(|it| it.name == name),
+            );
         }
         BackupOrder::RemoveSnapshot(name) => {
-            answer
-                .points
-                .extend(points::snapshots(core, id).await.into_iter().find(|it| it.name == name));
+            answer.points.extend(
+                points::snapshots(custody, id).await.into_iter().find(|it| it.name == name),
+            );
             if !answer.points.is_empty() {
-                snapshot::remove(core, id, name).await?;
-                inventory::list_snapshots(core).await;
+                snapshot::remove(custody, id, name).await?;
+                inventory::list_snapshots(custody).await;
             }
         }
         BackupOrder::Run(options) => {
-            let (ids, mut busy) =
-                (backup_group(&core.consensus.view(), id, core.id), core.backups.busy.subscribe());
-            while !core.backups.claim(&ids) {
+            let (ids, mut busy) = (
+                backup_group(&custody.consensus.view(), id, custody.id),
+                custody.backups.busy.subscribe(),
+            );
+            while !custody.backups.claim(&ids) {
                 busy.changed().await.ok();
             }
-            let result = run::start(core, ids, Occasion::Asked(options))
+            let result = run::start(custody, ids, Occasion::Asked(options))
                 .await
                 .ok()
                 .and_then(|mut it| it.remove(&id));
             timeout(
                 CATCH_UP,
-                futures::future::join(schedule::publish(core, id), inventory::publish(core)),
+                futures::future::join(schedule::publish(custody, id), inventory::publish(custody)),
             )
             .await
             .ok();
             answer = result.ok_or("the daemon is stopping")?.result()?;
         }
     }
-    answer.points.sort_by_key(|it| it.time);
+    answer.points.order_by_key(|it| it.time);
     if let Some(more @ 1..) = answer.points.len().checked_sub(POINTS_MAX) {
         answer.points.drain(..more);
         answer

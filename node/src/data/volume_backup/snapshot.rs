@@ -7,36 +7,38 @@ use std::time::Duration;
 
 use swarm_data::guard::{Step, judge};
 use swarm_model::id::ObjectId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_runtime::chunk::Chunk;
 use swarm_runtime::{ExecRequest, ExecSession, Failure};
 use swarm_volumes::SnapshotKind;
 
 use super::rest::with_writers;
-use crate::core::Core;
 use crate::data::live_files::LiveFiles;
+use crate::data::part::Custody;
+use crate::worker::Worker;
 
 /// Time limit for the command.
 const PATIENCE: Duration = Duration::from_secs(3600);
 
 /// The paths through which tasks write to a volume or a folder on this node.
-async fn sources(core: &Arc<Core>, id: ObjectId) -> Result<Vec<PathBuf>, String> {
-    let node = core.clone();
-    core.work.run(move || LiveFiles::of(&node, id).map(|it| it.sources)).await
+async fn sources(worker: &Arc<Worker>, id: ObjectId) -> Result<Vec<PathBuf>, String> {
+    let node = worker.clone();
+    worker.work.run(move || LiveFiles::of(&node, id).map(|it| it.sources)).await
 }
 
 /// Runs the commands of the volumes' policies, each once in each task that writes to its volume.
-pub(super) async fn prepare(core: &Arc<Core>, ids: &[ObjectId]) -> Result<(), String> {
-    let (view, mut done) = (core.consensus.view(), BTreeSet::new());
+pub(super) async fn prepare(worker: &Arc<Worker>, ids: &[ObjectId]) -> Result<(), String> {
+    let (view, mut done) = (worker.consensus.view(), BTreeSet::new());
     for id in ids {
         let Some(command) =
             view.backups.get(id).map(|it| &it.policy.pre).filter(|it| !it.is_empty())
         else {
             continue;
         };
-        for runtime in core.runtimes.iter() {
+        for runtime in worker.runtimes.iter() {
             let mut writers =
-                runtime.writers(sources(core, *id).await?).await.map_err(|it| it.to_line())?;
-            writers.sort_by_key(|it| {
+                runtime.writers(sources(worker, *id).await?).await.map_err(|it| it.to_line())?;
+            writers.order_by_key(|it| {
                 (0..64).position(|position| it.task.container(position) == it.run)
             });
             for writer in writers {
@@ -84,15 +86,21 @@ async fn outcome(mut session: ExecSession) -> Result<(), String> {
 }
 
 /// Copies the volumes as of one instant.
-pub(super) async fn take(core: &Arc<Core>, ids: Vec<ObjectId>, name: String) -> Result<(), String> {
-    let view = core.consensus.view();
+pub(super) async fn take(
+    custody: &Arc<Custody>,
+    ids: Vec<ObjectId>,
+    name: String,
+) -> Result<(), String> {
+    let view = custody.consensus.view();
     for id in &ids {
-        sources(core, *id).await?;
+        sources(custody, *id).await?;
         if let Some(volume) = view.objects.get(id) {
-            core.volumes.set_budget(*id, core.storage.budget(volume.spec.namespace().clone()));
+            custody
+                .volumes
+                .set_budget(*id, custody.storage.budget(volume.spec.namespace().clone()));
         }
     }
-    let (node, turn) = (core.clone(), core.backups.copies.clone().acquire_owned().await.ok());
+    let (node, turn) = (custody.clone(), custody.backups.copies.clone().acquire_owned().await.ok());
     let copy = move || {
         let _turn = turn;
         with_writers(&node, &ids, |writers, limit| {
@@ -106,13 +114,14 @@ pub(super) async fn take(core: &Arc<Core>, ids: Vec<ObjectId>, name: String) -> 
             )
         })
     };
-    core.work.run(copy).await.map(drop)
+    custody.work.run(copy).await.map(drop)
 }
 
-pub(super) async fn remove(core: &Core, id: ObjectId, name: String) -> Result<(), String> {
-    let verdict = judge(&core.consensus.view(), id, core.id, Step::RemoveSnapshot(&name))?;
-    let volumes = core.volumes.clone();
-    core.work
+pub(super) async fn remove(worker: &Worker, id: ObjectId, name: String) -> Result<(), String> {
+    let verdict = judge(&worker.consensus.view(), id, worker.id, Step::RemoveSnapshot(&name))?;
+    let volumes = worker.volumes.clone();
+    worker
+        .work
         .run(move || volumes.remove_snapshot(&verdict, id, &name))
         .await
         .map_err(|it| it.to_string())

@@ -8,8 +8,8 @@ use swarm_data::guard::{Step, judge};
 use swarm_repository::Draft;
 use swarm_volumes::Snapshot;
 
-use crate::core::Core;
 use crate::data::live_files::LiveFiles;
+use crate::worker::Worker;
 
 /// What a job stores.
 pub(super) enum Source {
@@ -25,18 +25,18 @@ pub(super) enum Source {
 
 /// A snapshot that is removed after its backup.
 pub(super) struct Temporary {
-    pub(super) core: Arc<Core>,
+    pub(super) worker: Arc<Worker>,
     pub(super) snapshot: Snapshot,
 }
 
 impl Drop for Temporary {
     fn drop(&mut self) {
-        let Self { core, snapshot: Snapshot { volume, name, .. } } = self;
+        let Self { worker, snapshot: Snapshot { volume, name, .. } } = self;
         // The next start of the daemon removes what is left.
         if let Ok(verdict) =
-            judge(&core.consensus.view(), *volume, core.id, Step::RemoveSnapshot(name))
+            judge(&worker.consensus.view(), *volume, worker.id, Step::RemoveSnapshot(name))
         {
-            core.volumes.remove_snapshot(&verdict, *volume, name).ok();
+            worker.volumes.remove_snapshot(&verdict, *volume, name).ok();
         }
     }
 }

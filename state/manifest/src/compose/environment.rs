@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use swarm_model::ordering::IntoMap as _;
+
 use super::budget::FILE_BYTES;
 use super::diagnostic::{Fault, Notes, Place};
 use super::dotenv;
@@ -22,7 +24,7 @@ impl Scope<'_> {
             let value = value.or_else(|| self.variables.value(&name))?;
             Some((name, value))
         });
-        let own: BTreeMap<String, String> = own.collect();
+        let own: BTreeMap<String, String> = own.into_map();
         let mut all = BTreeMap::new();
         for file in service.item("env_file").map(Item::items).unwrap_or_default() {
             let found = self.variables_of(file, &own, &all);
@@ -38,7 +40,7 @@ impl Scope<'_> {
             let value = expanded(&text).map_err(|reason| Fault::new(place, reason).within(&name));
             notes.kept(value).map(|value| (name, value))
         };
-        all.into_iter().filter_map(expand).collect()
+        all.into_iter().filter_map(expand).into_map()
     }
 
     /// The variables of an item of `env_file`. Their values may refer to other variables: `own` holds those of the

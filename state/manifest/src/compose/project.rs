@@ -10,6 +10,7 @@ use swarm_model::id::ObjectId;
 use swarm_model::labels::Labels;
 use swarm_model::mount::{BindSource, Mount, MountSource, VolumeSource};
 use swarm_model::name::Name;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::runtime::{ConfigReference, Program, SecretReference};
 use swarm_model::secret::SecretSpec;
 use swarm_model::volume::VolumeSpec;
@@ -110,7 +111,7 @@ impl Project<'_> {
             }
         }
         let mut files = Vec::from_iter(files);
-        files.sort_by(|one, other| Path::new(&one.0).cmp(Path::new(&other.0)));
+        files.order_by(|one, other| Path::new(&one.0).cmp(Path::new(&other.0)));
         for (file, rights) in &files {
             let target = below(Path::new(target), file).display().to_string();
             self.add_file(declared, program, &below(&source, file), *rights, target)?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::similar;
 
 use super::diagnostic::{Fault, Notes, Place};
@@ -190,7 +191,7 @@ impl<'a> Section<'a> {
     /// Like [`Self::pairs`], but a name without a value gets an empty string.
     pub(super) fn labels(&self, key: &str, notes: &mut Notes) -> BTreeMap<String, String> {
         let pairs = self.pairs(key, notes).into_iter();
-        pairs.map(|(name, value)| (name, value.unwrap_or_default())).collect()
+        pairs.map(|(name, value)| (name, value.unwrap_or_default())).into_map()
     }
 }
 

@@ -113,6 +113,14 @@ macro_rules! kinds {
                 self.home().is_global
             }
 
+            /// Writes the spec without its kind.
+            ///
+            /// # Errors
+            /// Those of `to`.
+            pub fn serialize_untagged<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                match self { $($(Self::$kind(spec) => <$spec as serde::Serialize>::serialize(spec, to),)?)* }
+            }
+
             /// Its kind.
             pub fn kind(&self) -> Kind {
                 match self { $($(Self::$kind(_) => $spec::KIND,)?)* }

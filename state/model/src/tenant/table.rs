@@ -14,6 +14,7 @@ use crate::history::History;
 use crate::id::ServiceId;
 use crate::kind::ObjectSpec;
 use crate::namespace::Namespace;
+use crate::ordering::IntoMap as _;
 use crate::service::{Service, ServiceMode};
 use crate::task::Task;
 use crate::update::UpdateState;
@@ -82,7 +83,7 @@ impl Namespaces {
     /// The rules of all namespaces that have any.
     pub fn all_trust(&self) -> BTreeMap<Namespace, TrustRules> {
         let specs = self.iter().map(|it| &it.spec).filter(|it| !it.trust.is_empty());
-        specs.map(|it| (it.name.clone(), it.trust.clone())).collect()
+        specs.map(|it| (it.name.clone(), it.trust.clone())).into_map()
     }
 
     /// The cost of a namespace's tasks that may have a process, including those that are stopping.

@@ -111,6 +111,7 @@ fn apply(mut bytes: &[u8], map: &mut BTreeMap<Vec<u8>, Vec<u8>>) -> Option<()> {
 }
 
 /// For the fuzz driver: reads a batch of unknown origin; true if it is valid.
+#[cfg(any(test, feature = "testing"))]
 pub(in crate::store) fn feed(bytes: &[u8]) -> bool {
     apply(bytes, &mut BTreeMap::new()).is_some()
 }

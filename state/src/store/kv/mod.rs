@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
+#[cfg(any(test, feature = "testing"))]
 pub(super) use batch::{encode as batch_bytes, feed as feed_batch};
 
 use batch::Map;

@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_gate::autolock::request::AutolockRequest;
-use swarm_gate::autolock::status::AutolockStatus;
 use swarm_model::cluster::{Cluster, ClusterSpec};
-use swarm_native::types::{CaStatus, Info, NodeUpdate, TokenAnswer, Written};
+use swarm_model::node::Role;
+use swarm_native::types::{Info, NodeUpdate};
 
 use super::leave::{clear, require_one_node};
 use super::record::{Phase, Record, Stored, not_a_manager};
@@ -18,7 +18,7 @@ use super::settings::{self, Init, Spec};
 use crate::body::Parsed;
 use crate::call::Call;
 use crate::error::Error;
-use crate::node::{Node, path};
+use crate::node::Node;
 use crate::reply::{self, Reply};
 use crate::{networks, retry};
 
@@ -39,7 +39,7 @@ fn address(info: &Info) -> Result<SocketAddr, Error> {
 /// replica is catching up.
 async fn current(node: &Node) -> Result<(Stored, Info), Error> {
     let stored = Stored::read(node, false).await?;
-    Ok((stored, node.get("/v1/info", &[]).await?))
+    Ok((stored, node.ask().info().await?))
 }
 
 /// The record of an active swarm. Without a quorum, the record is read from this node's replica.
@@ -56,15 +56,15 @@ async fn active(node: &Node) -> Result<Stored, Error> {
 /// # Errors
 /// When the node does not know the cluster yet.
 pub(crate) async fn describe(node: &Node, info: &Info, stored: &Stored) -> Result<Value, Error> {
-    let cluster: Cluster = node.get("/v1/cluster", &[]).await?;
-    let ca: CaStatus = node.get("/v1/ca", &[]).await?;
+    let cluster = node.ask().cluster().await?;
+    let ca = node.ask().ca().await?;
     let mut shown = settings::to_docker(&cluster, stored, &ca, address(info)?);
     shown["Spec"]["EncryptionConfig"]["AutoLockManagers"] = json!(has_autolock(node).await?);
     Ok(shown)
 }
 
 async fn has_autolock(node: &Node) -> Result<bool, Error> {
-    let status: AutolockStatus = node.get("/v1/autolock", &[("stale", "true")]).await?;
+    let status = node.ask().stale(true).autolock().await?;
     Ok(status.methods.is_some())
 }
 
@@ -80,16 +80,16 @@ async fn set_autolock(node: &Node, wanted: Option<bool>, rotate: bool) -> Result
         (true, _) if rotate => AutolockRequest { rotate, ..Default::default() },
         _ => return Ok(()),
     };
-    node.post::<AutolockStatus>("/v1/autolock/update", &[], &request).await.map(drop)
+    node.ask().update_autolock(request).await.map(drop)
 }
 
 /// Shows the swarm. The tokens are for `swarm join`, and are empty for a client that may not read them.
 pub(crate) async fn inspect(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
-    let (stored, info) = (active(node).await?, node.get::<Info>("/v1/info", &[]).await?);
+    let (stored, info) = (active(node).await?, node.ask().info().await?);
     let mut shown = describe(node, &info, &stored).await?;
-    for (name, role) in [("Worker", "worker"), ("Manager", "manager")] {
-        let answer = node.get::<TokenAnswer>(&format!("/v1/tokens/{role}"), &[]).await;
+    for (name, role) in [("Worker", Role::Worker), ("Manager", Role::Manager)] {
+        let answer = node.ask().join_token(role).await;
         shown["JoinTokens"][name] = json!(answer.map(|it| it.token).unwrap_or_default());
     }
     reply::ok(&shown)
@@ -99,8 +99,7 @@ async fn store(node: &Node, before: &Cluster, spec: &ClusterSpec) -> Result<(), 
     if *spec == before.spec {
         return Ok(());
     }
-    let query = [("version", &*before.meta.version.to_string())];
-    node.post::<Written>("/v1/cluster/update", &query, spec).await.map(drop)
+    node.ask().update_cluster(Some(before.meta.version), spec.clone().into()).await.map(drop)
 }
 
 /// `docker swarm init`: applies the settings to the existing cluster of one node. Nothing is removed.
@@ -116,14 +115,13 @@ async fn init_once(node: &Node, request: Init, warnings: Vec<String>) -> Result<
         let hint = "Use \"docker swarm update\" to change its settings.";
         return Err(Error::unavailable(format!("{ALREADY_A_MEMBER} {hint}")));
     }
-    let cluster: Cluster = node.get("/v1/cluster", &[]).await?;
+    let cluster = node.ask().cluster().await?;
     let (mut spec, locks) = (cluster.spec.clone(), request.locks());
     let (record, availability) = request.apply(&mut spec, address(&info)?, warnings)?;
     store(node, &cluster, &spec).await?;
     if availability.is_some() {
-        let target = format!("{}/update", path("nodes", &info.node_id.to_string()));
         let update = NodeUpdate { availability, ..NodeUpdate::default() };
-        node.post::<Written>(&target, &[], &update).await?;
+        node.ask().update_node(&info.node_id.to_string(), None, update).await?;
     }
     networks::create_ingress(node).await?;
     stored.replace(node, &record).await?;
@@ -167,7 +165,7 @@ async fn leave_once(call: &Call) -> Result<Reply, Error> {
     }
     clear(node, &info).await?;
     // Docker's users discard the unlock key with their swarm, and expect their containers after a reboot.
-    let autolock: AutolockStatus = node.get("/v1/autolock", &[]).await?;
+    let autolock = node.ask().autolock().await?;
     if autolock.methods.as_deref() == Some("key") {
         set_autolock(node, Some(false), false).await?;
     }
@@ -184,20 +182,21 @@ pub(crate) async fn update(call: &mut Call) -> Result<Reply, Error> {
     }
     let (locks, rotate) = (wanted.locks(), call.query.flag("rotateManagerUnlockKey"));
     let node = &call.node;
-    let (stored, cluster) = (active(node).await?, node.get::<Cluster>("/v1/cluster", &[]).await?);
-    if call.query.version()? != settings::version(&cluster, &stored).to_string() {
+    let (stored, cluster) = (active(node).await?, node.ask().cluster().await?);
+    if call.query.version()?.0 != settings::version(&cluster, &stored) {
         return Err(Error::conflict("the swarm has changed: update out of sequence"));
     }
     let (mut spec, mut record) = (cluster.spec.clone(), stored.record.clone());
     wanted.apply(&mut spec, &mut record)?;
     store(node, &cluster, &spec).await?;
-    for (flag, role) in [("rotateWorkerToken", "worker"), ("rotateManagerToken", "manager")] {
+    for (flag, role) in [("rotateWorkerToken", Role::Worker), ("rotateManagerToken", Role::Manager)]
+    {
         if call.query.flag(flag) {
-            node.post::<TokenAnswer>(&format!("/v1/tokens/{role}/rotate"), &[], &()).await?;
+            node.ask().rotate_join_token(role).await?;
         }
     }
     if record.force_rotate != stored.record.force_rotate {
-        node.post::<CaStatus>("/v1/ca/rotate", &[], &()).await?;
+        node.ask().rotate_ca().await?;
     }
     stored.replace(node, &record).await?;
     set_autolock(node, locks, rotate).await?;
@@ -205,7 +204,7 @@ pub(crate) async fn update(call: &mut Call) -> Result<Reply, Error> {
 }
 
 pub(crate) async fn unlock_key(node: &Node) -> Result<Reply, Error> {
-    reply::ok(&node.get::<Value>("/v1/unlock-key", &[]).await?)
+    reply::ok(&node.ask().unlock_key(None).await?)
 }
 
 pub(crate) fn unlock() -> Result<Reply, Error> {

@@ -7,18 +7,16 @@ use std::time::Duration;
 
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_model::id::ServiceId;
+use swarm_model::kind::Kind;
 use swarm_model::labels::Labelled as _;
-use swarm_model::node::Availability;
-use swarm_native::types::{
-    Info, NodeEntry, NodeUpdate, ServiceEntry, TaskEntry, TokenAnswer, Written,
-};
+use swarm_model::node::{Availability, Role};
+use swarm_native::types::{Info, NodeUpdate, Written};
 use tokio::time::{Instant, sleep};
 
 use super::record::{is_of_swarm, swarm_services};
 use crate::error::Error;
 use crate::networks::settings::Declared;
-use crate::node::{Node, path};
-use crate::objects::Object;
+use crate::node::Node;
 
 /// How long the request waits for tasks to stop. Clients give up after a minute.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
@@ -44,25 +42,25 @@ pub(super) fn require_one_node(info: &Info) -> Result<(), Error> {
 /// When the node refuses, or another node has joined.
 pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
     // Replace the tokens first, so that a client without permission to do so fails before anything is removed.
-    for role in ["worker", "manager"] {
-        node.post::<TokenAnswer>(&format!("/v1/tokens/{role}/rotate"), &[], &()).await?;
+    for role in [Role::Worker, Role::Manager] {
+        node.ask().rotate_join_token(role).await?;
     }
     // A node may have joined before the tokens were replaced.
-    require_one_node(&node.get::<Info>("/v1/info", &[]).await?)?;
+    require_one_node(&node.ask().info().await?)?;
     for entry in swarm_services(node).await? {
-        remove(node, "services", &entry.service.id.to_string()).await?;
+        gone_or_kept(node.ask().remove_service(&entry.service.id.to_string()).await)?;
     }
     wait_for_tasks(node).await?;
-    for kind in ["secrets", "configs", "networks"] {
-        for object in node.get::<Vec<Object>>(&format!("/v1/{kind}"), &[]).await? {
-            let is_local = kind == "networks" && Declared::of(&object).is_local();
+    for kind in [Kind::Secret, Kind::Config, Kind::Network] {
+        for object in node.ask().objects(kind, None).await? {
+            let is_local = kind == Kind::Network && Declared::of(&object).is_local();
             if !is_local && is_of_swarm(&object.labels()) {
-                remove(node, kind, &object.id).await?;
+                gone_or_kept(node.ask().remove_object(kind, &object.id.to_string()).await)?;
             }
         }
     }
     reset_node(node, info).await?;
-    let Cluster { spec, meta, .. } = node.get("/v1/cluster", &[]).await?;
+    let Cluster { spec, meta, .. } = node.ask().cluster().await?;
     let ClusterSpec { max_voters, worker_changes, default_network, api_listen, oidc, .. } = spec;
     let spec = ClusterSpec {
         max_voters,
@@ -72,16 +70,7 @@ pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
         oidc,
         ..ClusterSpec::default()
     };
-    let query = [("version", &*meta.version.to_string())];
-    node.post::<Written>("/v1/cluster/update", &query, &spec).await.map(drop)
-}
-
-/// Removes an object, unless a container, a pod or a balancer uses it.
-async fn remove(node: &Node, kind: &str, id: &str) -> Result<(), Error> {
-    match node.delete(&path(kind, id), &[]).await {
-        Err(error) if error.code != "in_use" && !error.is_not_found() => Err(error),
-        _gone_or_kept => Ok(()),
-    }
+    node.ask().update_cluster(Some(meta.version), spec.into()).await.map(drop)
 }
 
 /// Waits until the tasks of removed services have released their networks. This includes the services that an
@@ -89,8 +78,8 @@ async fn remove(node: &Node, kind: &str, id: &str) -> Result<(), Error> {
 async fn wait_for_tasks(node: &Node) -> Result<(), Error> {
     let end = Instant::now() + STOP_TIMEOUT;
     loop {
-        let tasks: Vec<TaskEntry> = node.get("/v1/tasks", &[]).await?;
-        let kept: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+        let tasks = node.ask().tasks(None).await?;
+        let kept = node.ask().services(None).await?;
         let kept: BTreeSet<ServiceId> = kept.iter().map(|it| it.service.id).collect();
         if tasks.iter().all(|entry| kept.contains(&entry.task.service)) || Instant::now() > end {
             return Ok(());
@@ -101,9 +90,9 @@ async fn wait_for_tasks(node: &Node) -> Result<(), Error> {
 
 /// Makes the node active, so that it runs containers, and removes the labels that no remaining service needs.
 async fn reset_node(node: &Node, info: &Info) -> Result<(), Error> {
-    let target = path("nodes", &info.node_id.to_string());
-    let own: NodeEntry = node.get(&target, &[]).await?;
-    let others: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+    let target = info.node_id.to_string();
+    let own = node.ask().node(&target).await?;
+    let others = node.ask().services(None).await?;
     let rules = others.iter().flat_map(|it| &it.service.template.placement.constraints);
     let rules: Vec<String> = rules.map(ToString::to_string).collect();
     let is_unused =
@@ -113,5 +102,13 @@ async fn reset_node(node: &Node, info: &Info) -> Result<(), Error> {
         labels_remove: own.node.spec.all_labels().keys().filter(is_unused).cloned().collect(),
         ..NodeUpdate::default()
     };
-    node.post::<Written>(&format!("{target}/update"), &[], &update).await.map(drop)
+    node.ask().update_node(&target, None, update).await.map(drop)
+}
+
+/// Accepts that an object is gone already, or stays because it is in use.
+fn gone_or_kept(removal: Result<Written, Error>) -> Result<(), Error> {
+    removal
+        .err()
+        .filter(|error| error.code != "in_use" && !error.is_not_found())
+        .map_or(Ok(()), Err)
 }

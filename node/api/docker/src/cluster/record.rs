@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_model::config::ConfigSpec;
+use swarm_model::kind::Kind;
 use swarm_model::labels::Labelled as _;
-use swarm_model::meta::Meta;
+use swarm_model::meta::{Meta, Version};
 use swarm_model::object::{Object, ObjectSpec};
 use swarm_model::released_labels::REGISTRY_LABEL;
-use swarm_native::types::{Info, ServiceEntry, Written};
+use swarm_native::types::ServiceEntry;
 
 use super::pool::Pool;
 use crate::error::Error;
-use crate::node::{Node, path};
+use crate::node::Node;
 
 /// The name of the config.
 const NAME: &str = "docker-swarm-settings";
@@ -78,7 +78,7 @@ impl Stored {
     pub(crate) async fn read(node: &Node, is_stale: bool) -> Result<Self, Error> {
         if !is_stale {
             // This read fails without a quorum, and otherwise brings the replica up to date.
-            node.get::<IgnoredAny>("/v1/cluster", &[("stale", "false")]).await?;
+            node.ask().stale(false).cluster().await?;
         }
         Ok(Self::of_config(node.0.backend().settings(NAME).as_deref()))
     }
@@ -114,12 +114,9 @@ impl Stored {
             [(LABEL.to_owned(), String::new())].into(),
             json!(record).to_string().into_bytes().into(),
         );
-        let written: Result<Written, Error> = match self.version {
-            None => node.post("/v1/configs/create", &[], &spec).await,
-            Some(version) => {
-                let target = format!("{}/update", path("configs", NAME));
-                node.post(&target, &[("version", &version.to_string())], &spec).await
-            }
+        let written = match self.version.map(Version) {
+            None => node.ask().create_object(Kind::Config, spec.into()).await,
+            version => node.ask().update_object(Kind::Config, NAME, version, spec.into()).await,
         };
         written.map(drop)
     }
@@ -131,7 +128,7 @@ impl Stored {
     /// When the node refuses.
     pub(crate) async fn is_inactive(&self, node: &Node) -> Result<bool, Error> {
         Ok(self.record.phase == Phase::Left
-            && node.get::<Info>("/v1/info", &[]).await?.nodes == 1
+            && node.ask().info().await?.nodes == 1
             && swarm_services(node).await?.is_empty())
     }
 }
@@ -147,7 +144,7 @@ pub(super) fn is_of_swarm(labels: &BTreeMap<String, String>) -> bool {
 /// # Errors
 /// When the node refuses.
 pub(super) async fn swarm_services(node: &Node) -> Result<Vec<ServiceEntry>, Error> {
-    let mut all: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+    let mut all = node.ask().services(None).await?;
     all.retain(|ServiceEntry { service, .. }| {
         service.template.standalone().is_none() && is_of_swarm(&service.spec.all_labels())
     });

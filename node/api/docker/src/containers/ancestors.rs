@@ -20,7 +20,7 @@ struct Lineage {
 impl Lineage {
     async fn of(node: &Node, name: &str) -> Option<Self> {
         let found = images::find(node, name).await.ok()?;
-        let steps = node.get("/v1/images/history", &[("name", name)]).await.ok()?;
+        let steps = node.ask().image_history(name).await.ok()?;
         Some(Self { id: found.image.id, layers: found.layers, steps })
     }
 

@@ -8,15 +8,16 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::json;
 use swarm_model::units::Timestamp;
+use swarm_native::{SessionInput, SessionOutput};
 use swarm_runtime::archive::{FileFacts, Owners, Transfer};
 use swarm_runtime::chunk::{Chunk, DATA_MAX};
 
-use super::{find, image, missing, route};
+use super::{find, image, missing};
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
 use crate::reply::{self, Reply};
-use crate::session::{self, Input, Output};
+use crate::session;
 
 const STAT: HeaderName = HeaderName::from_static("x-docker-container-path-stat");
 /// The mask for the file type in a mode.
@@ -37,14 +38,17 @@ const GO_MODES: [(u32, u32, u32); 9] = [
     (0o1000, 0o1000, 1 << 20),
 ];
 
-async fn open(node: &Node, container: &str, transfer: Transfer) -> Result<(Input, Output), Error> {
-    session::open(node, &route(container, "files"), &json!(transfer))
-        .await
-        .map_err(missing(container))
+async fn open(
+    node: &Node,
+    container: &str,
+    transfer: Transfer,
+) -> Result<(SessionInput, SessionOutput), Error> {
+    let session = node.ask().copy_in_container(container, transfer).await;
+    Ok(session.map_err(missing(container))?.connect()?)
 }
 
 /// The next output of a transfer; `None` when the transfer has succeeded.
-async fn next_output(from: &mut Output) -> Result<Option<Bytes>, Error> {
+async fn next_output(from: &mut SessionOutput) -> Result<Option<Bytes>, Error> {
     let mut stderr = String::new();
     loop {
         match session::next(from).await {

@@ -8,6 +8,7 @@ use swarm_model::mount::{Mount, MountSource, VolumeSource};
 use swarm_model::name::Name;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::task_template::TaskTemplate;
+use swarm_native::ObjectEntry;
 use swarm_native::types::{ContainerRequest, Written};
 use swarm_runtime::Borrowed;
 use swarm_runtime::standalone_options::MAC_ADDRESS;
@@ -19,7 +20,6 @@ use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
-use crate::objects::Object;
 use crate::reply::{self, Reply};
 use crate::volumes::ANONYMOUS;
 use crate::{canonical, images, networks, scope};
@@ -113,7 +113,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
 async fn store(node: &Node, name: Option<Name>, template: TaskTemplate) -> Result<Written, Error> {
     let post = |own: Option<Name>| {
         let wanted = ContainerRequest { name: own, task_template: template.clone() };
-        async move { node.post("/v1/containers/create", &[], &wanted).await }
+        async move { node.ask().create_container(wanted).await }
     };
     match &name {
         Some(name) => scope::with_name(node, Kind::Service, name, |own| post(Some(own))).await,
@@ -154,11 +154,11 @@ pub(super) fn add_volumes<'a>(
 
 /// A reference to a network with the aliases and the address of `endpoint`.
 pub(super) fn network_reference(
-    object: &Object,
+    object: &ObjectEntry,
     endpoint: &Endpoint,
     warnings: &mut Vec<String>,
 ) -> Result<NetworkReference, Error> {
-    let (network, name) = (object.id.parse().unwrap_or_default(), object.name().to_owned());
+    let (network, name) = (object.id, object.name().to_owned());
     let mut aliases = Vec::new();
     for alias in &endpoint.aliases {
         let alias =

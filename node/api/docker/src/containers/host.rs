@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarm_manifest::docker::{capability, mounts};
 use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp};
 use swarm_model::mount::{Mount, MountSource};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::port::{ANY, HostPort, Port, PublishMode};
 use swarm_model::resources::ResourceRequirements;
 use swarm_model::restart::{RestartCondition, RestartPolicy};
@@ -147,7 +148,7 @@ pub(super) fn ports(
     let others: Vec<_> = exposed.iter().filter(is_open).map(|port| (port.clone(), &any)).collect();
     wanted.extend(others);
     // A range must leave the single ports to their bindings.
-    wanted.sort_by_key(|(_, binding)| port_ranges::parse(&binding.host_port).is_some());
+    wanted.order_by_key(|(_, binding)| port_ranges::parse(&binding.host_port).is_some());
     let (mut ports, mut open) = (Vec::<Port>::new(), Vec::new());
     for (port, Binding { host_ip, host_port }) in wanted {
         let refused = |reason: &str| Error::invalid(format!("port {port}: {reason}"));

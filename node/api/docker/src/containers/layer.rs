@@ -1,11 +1,10 @@
 //! `diff`, `export` and `commit`: the files that a container has changed.
 
-use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_native::types::{ChangeKind, CommitRequest, ContainerEntry, FileChange, ImageName};
+use swarm_native::types::{ChangeKind, CommitRequest, ContainerEntry, FileChange};
 
-use super::{details, find, missing, route};
+use super::{details, find, missing};
 use crate::body::{self, is_set};
 use crate::call::Call;
 use crate::canonical;
@@ -16,7 +15,7 @@ use crate::reply::{self, Reply};
 
 /// Lists the files that differ from the image.
 pub(crate) async fn changes(call: &Call, container: &str) -> Result<Reply, Error> {
-    let changes = call.node.get::<Vec<FileChange>>(&route(container, "changes"), &[]).await;
+    let changes = call.node.ask().container_changes(container).await;
     let change = |FileChange { path, kind }| {
         let kind = match kind {
             ChangeKind::Modified => 0,
@@ -31,13 +30,12 @@ pub(crate) async fn changes(call: &Call, container: &str) -> Result<Reply, Error
 /// The size of the files that a container has added or modified. `None` if a file disappears
 /// while the sizes are added up.
 pub(super) async fn size(node: &Node, entry: &ContainerEntry) -> Option<u64> {
-    node.get(&route(&entry.id, "size"), &[]).await.ok()
+    node.ask().container_size(&entry.id).await.ok()
 }
 
 /// Sends all files as an archive.
 pub(crate) async fn export(call: &Call, container: &str) -> Result<Reply, Error> {
-    let archive = call.node.send(Method::GET, &route(container, "export"), &[], Bytes::new()).await;
-    archive.map_err(missing(container))
+    call.node.ask().export_container(container).await.map(reply::tar).map_err(missing(container))
 }
 
 /// The configuration of an image that is committed from `entry`. The settings in `given` replace the container's;
@@ -89,6 +87,6 @@ pub(crate) async fn commit(call: &mut Call) -> Result<Reply, Error> {
         comment: query.text("comment").unwrap_or_default().to_owned(),
         pause: query.text("pause").is_none() || query.flag("pause"),
     });
-    let image: ImageName = call.node.post(&route(&entry.id, "commit"), &[], &request).await?;
+    let image = call.node.ask().commit_container(&entry.id, request).await?;
     reply::json(StatusCode::CREATED, &json!({ "Id": image.id }))
 }

@@ -1,23 +1,24 @@
 //! Starts, stops and removes containers, and waits for them.
 
-use bytes::Bytes;
-use http::{Method, StatusCode};
+use std::time::Duration;
+
+use http::StatusCode;
 use serde_json::json;
-use swarm_model::runtime::Signal;
+use swarm_model::runtime::{Signal, Stop};
 use swarm_model::task_state::ObservedState;
-use swarm_native::types::{ContainerEnd, ContainerEntry};
+use swarm_native::types::ContainerEntry;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::template::grace_ms;
-use super::{find, image, missing, port_ranges, route, running, update};
+use super::{find, image, missing, port_ranges, running, update};
 use crate::call::Call;
 use crate::error::Error;
 use crate::events::journal::{self, Signalling};
-use crate::lines::{failure, translated};
-use crate::node::{Node, Pairs};
+use crate::lines::translated;
+use crate::node::Node;
 use crate::reply::{self, Reply};
 use crate::retry;
-use crate::volumes::{ANONYMOUS, local_path};
+use crate::volumes::ANONYMOUS;
 
 /// A part of a start error from the native API, the phrase to append to that error, and the container's exit code.
 /// Docker's client maps the appended phrase to the same exit code.
@@ -33,10 +34,12 @@ pub(super) fn start_failure(entry: &ContainerEntry) -> Option<i32> {
 }
 
 /// Posts an action to the native API. Responds with 304 if nothing has changed.
-async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Result<Reply, Error> {
-    let path = route(container, action);
+async fn act<F: Future<Output = Result<bool, Error>>>(
+    container: &str,
+    action: impl FnMut() -> F,
+) -> Result<Reply, Error> {
     // A start is an update of the container's job, so it can conflict with another change.
-    let done = retry::on_conflict(|| call.node.post::<bool>(&path, query, &())).await;
+    let done = retry::on_conflict(action).await;
     let is_changed = done.map_err(missing(container)).map_err(|mut error| {
         let words = EXIT_WORDS.iter().find(|(own, ..)| error.message.contains(own));
         error.message.extend(words.map(|(_, words, _)| format!(" ({words})")));
@@ -47,7 +50,7 @@ async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Re
 
 /// Reads a container without asking the leader, if this node knows the container.
 async fn find_local(node: &Node, container: &str) -> Result<ContainerEntry, Error> {
-    match node.get(&route(container, ""), &[("stale", "true")]).await {
+    match node.ask().stale(true).container(container).await {
         Ok(entry) => Ok(entry),
         Err(_unknown) => find(node, container).await,
     }
@@ -69,26 +72,30 @@ async fn reserve_ports(
 /// Starts a container.
 pub(crate) async fn start(call: &Call, container: &str) -> Result<Reply, Error> {
     let _turn = reserve_ports(&call.node, &find_local(&call.node, container).await?).await?;
-    act(call, container, "start", &[]).await
+    act(container, || call.node.ask().start_container(container, false, Stop::default())).await
 }
 
 /// Stops a container, or restarts it if `again` is set.
 pub(crate) async fn stop(call: &Call, container: &str, again: bool) -> Result<Reply, Error> {
     let seconds = call.query.text("t").map(str::parse::<i64>).transpose();
     let seconds = seconds.map_err(|_text| Error::invalid("the parameter t is not a number"))?;
-    let grace = seconds.map(|seconds| grace_ms(seconds).to_string()).unwrap_or_default();
+    let grace = seconds.map(|seconds| Duration::from_millis(grace_ms(seconds)));
     let (node, entry) = (&call.node, find_local(&call.node, container).await?);
     let signal = match call.query.text("signal") {
         None if seconds.is_some() && !again => signal_of_task(node, &entry).await,
         given => given.map(str::to_owned),
     };
-    let mut query = vec![("grace-ms", &*grace), ("signal", signal.as_deref().unwrap_or_default())];
-    query.extend(again.then_some(("restart", "true")));
+    let signal = signal.filter(|it| !it.is_empty()).map(|it| it.parse::<Signal>()).transpose();
+    let stop = Stop { signal: signal.map_err(|error| Error::invalid(error.to_string()))?, grace };
     let _turn = if again { reserve_ports(node, &entry).await? } else { None };
-    let sent = signal.as_ref().and_then(|it| it.parse().ok());
+
     let events =
-        Signalling::stop(node, &entry, sent.unwrap_or(entry.task_template.stop_signal)).await;
-    let reply = act(call, container, if again { "start" } else { "stop" }, &query).await?;
+        Signalling::stop(node, &entry, stop.signal.unwrap_or(entry.task_template.stop_signal))
+            .await;
+    let reply = match again {
+        true => act(container, || node.ask().start_container(container, true, stop)).await?,
+        false => act(container, || node.ask().stop_container(container, stop)).await?,
+    };
     events.confirm();
     if again {
         journal::container(node, &entry, "restart").await;
@@ -115,7 +122,13 @@ pub(crate) async fn kill(call: &Call, container: &str) -> Result<Reply, Error> {
     let sent = signal.parse::<Signal>().map_err(|error| Error::invalid(error.to_string()))?;
     let events = Signalling::kill(&call.node, &entry, sent).await;
     let stops = sent == Signal::KILL && entry.task_template.standalone().is_some();
-    act(call, &entry.id, if stops { "stop" } else { "signal" }, &[("signal", signal)]).await?;
+    let (id, signal) = (&entry.id, Some(sent));
+    match stops {
+        true => {
+            act(id, || call.node.ask().stop_container(id, Stop { signal, grace: None })).await?
+        }
+        false => act(id, || call.node.ask().signal_container(id, signal)).await?,
+    };
     events.confirm();
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
@@ -124,7 +137,10 @@ pub(crate) async fn kill(call: &Call, container: &str) -> Result<Reply, Error> {
 pub(crate) async fn pause(call: &Call, container: &str, is_paused: bool) -> Result<Reply, Error> {
     let (action, unchanged) = if is_paused { ("pause", "already") } else { ("unpause", "not") };
     let entry = find_local(&call.node, container).await?;
-    let done = call.node.post::<bool>(&route(container, action), &[], &()).await;
+    let done = match is_paused {
+        true => call.node.ask().pause_container(container).await,
+        false => call.node.ask().unpause_container(container).await,
+    };
     match done.map_err(missing(container))? {
         true => {
             journal::container(&call.node, &entry, action).await;
@@ -140,12 +156,9 @@ pub(crate) async fn remove(call: &Call, container: &str) -> Result<Reply, Error>
         return Err(Error::invalid(format!("{container} is not a link: write CONTAINER/ALIAS")));
     }
     let entry = find(&call.node, container).await?;
-    let force = call.query.flag("force").to_string();
+    let force = call.query.flag("force");
     let events = Signalling::kill(&call.node, &entry, Signal::KILL).await;
-    call.node
-        .delete(&route(&entry.id, ""), &[("force", &force)])
-        .await
-        .map_err(missing(container))?;
+    call.node.ask().remove_container(&entry.id, force).await.map_err(missing(container))?;
     events.confirm();
     if call.query.flag("v") {
         remove_volumes(&call.node, &entry).await?;
@@ -158,7 +171,7 @@ async fn remove_volumes(node: &Node, entry: &ContainerEntry) -> Result<(), Error
     let volumes: Vec<_> =
         program.volumes().filter(|it| it.labels.contains_key(ANONYMOUS)).collect();
     for volume in volumes {
-        match node.delete(&local_path(&volume.name), &[]).await {
+        match node.ask().remove_local_volume(&volume.name, false).await {
             // Another container uses the volume, or it is already removed.
             Err(error) if error.code == "in_use" || error.is_not_found() => {}
             other => other?,
@@ -169,20 +182,19 @@ async fn remove_volumes(node: &Node, entry: &ContainerEntry) -> Result<(), Error
 
 /// Waits until a container exits. Clients start the container once they have the response headers.
 pub(crate) async fn wait(call: &Call, container: &str) -> Result<Reply, Error> {
-    let condition = call.query.text("condition").unwrap_or_default();
-    let failed = if matches!(condition, "" | "not-running") {
+    let condition = call.query.text("condition");
+    let failed = if matches!(condition, None | Some("not-running")) {
         let entry = find(&call.node, container).await?;
         start_failure(&entry).filter(|_code| !entry.state.is_active())
     } else {
         None
     };
-    let query = [("condition", condition)];
-    let answer = call.node.send(Method::GET, &route(container, "wait"), &query, Bytes::new()).await;
-    let end = translated(answer.map_err(missing(container))?.into_body(), move |line, out| {
+    let answer = call.node.ask().wait_for_container(container, condition).await;
+    let end = translated(answer.map_err(missing(container))?, move |line, out| {
         let Some(line) = line else { return };
-        let shown = match serde_json::from_slice::<ContainerEnd>(line) {
+        let shown = match line {
             Ok(end) => json!({ "StatusCode": failed.unwrap_or(end.exit_code), "Error": null }),
-            Err(_no_end) => json!({ "StatusCode": 125, "Error": { "Message": failure(line) } }),
+            Err(message) => json!({ "StatusCode": 125, "Error": { "Message": message } }),
         };
         out.extend_from_slice(format!("{shown}\n").as_bytes());
     });

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use swarm_model::name::Name;
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::runtime::NetworkReference;
 use swarm_model::template::plain;
 use swarm_native::types::ContainerEntry;
@@ -90,7 +91,7 @@ pub(super) fn variables(
     let exposed = annotation(target, "Config.ExposedPorts").unwrap_or_default();
     let exposed = exposed.as_object().into_iter().flat_map(|ports| ports.keys());
     let mut ports: Vec<_> = exposed.filter_map(|port| port.split_once('/')).collect();
-    ports.sort_by_key(|(number, protocol)| (number.parse::<u16>().ok(), *protocol));
+    ports.order_by_key(|(number, protocol)| (number.parse::<u16>().ok(), *protocol));
     for (number, protocol) in ports {
         let (name, url) = (
             format!("PORT_{number}_{}", protocol.to_uppercase()),
@@ -104,5 +105,5 @@ pub(super) fn variables(
         all.entry("PORT".to_owned()).or_insert(url);
     }
     let prefix = alias.to_uppercase().replace('-', "_");
-    all.into_iter().map(|(name, value)| (format!("{prefix}_{name}"), value)).collect()
+    all.into_iter().map(|(name, value)| (format!("{prefix}_{name}"), value)).into_map()
 }

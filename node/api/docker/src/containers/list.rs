@@ -8,7 +8,7 @@ use swarm_model::port::Port;
 use swarm_native::types::{ContainerEntry, ContainerState};
 use swarm_net::clock::SystemClock;
 
-use super::{ancestors, details, find, inherited, layer, route, running, summary};
+use super::{ancestors, details, find, inherited, layer, running, summary};
 use crate::addresses::Addresses;
 use crate::call::Call;
 use crate::error::Error;
@@ -91,7 +91,7 @@ pub(super) fn check_filters(filters: &Filters) -> Result<(), Error> {
 async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
     let mut filters = Filters::of(&call.query)?;
     check_filters(&filters)?;
-    let mut all: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
+    let mut all = call.node.ask().containers().await?;
     for (key, order) in [("before", Ordering::Less), ("since", Ordering::Greater)] {
         for other in filters.take(key) {
             let created_at = find(&call.node, &other).await?.created_at;
@@ -185,7 +185,7 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
             continue;
         }
         let size = layer::size(&call.node, &entry).await.unwrap_or_default();
-        match call.node.delete(&route(&entry.id, ""), &[]).await {
+        match call.node.ask().remove_container(&entry.id, false).await.map(drop) {
             Ok(()) => {
                 removed.push(entry.id);
                 freed = freed.saturating_add(size);

@@ -34,13 +34,7 @@ use swarm_model::id::TaskId;
 use swarm_native::types::{ContainerEntry, ContainerState, ImageDetails};
 
 use super::error::Error;
-use super::node::{Node, path};
-
-/// The path of a container in the native API. `action` is appended to the path unless it is empty.
-pub(crate) fn route(container: &str, action: &str) -> String {
-    let slash = if action.is_empty() { "" } else { "/" };
-    format!("{}{slash}{action}", path("containers", container))
-}
+use super::node::Node;
 
 /// Rewords the error for a missing container, because clients match on Docker's text.
 pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
@@ -76,7 +70,7 @@ fn reworded(mut error: Error) -> Error {
 /// # Errors
 /// When this node has no container with this name or id.
 pub(crate) async fn find(node: &Node, container: &str) -> Result<ContainerEntry, Error> {
-    node.get(&route(container, ""), &[]).await.map_err(missing(container))
+    node.ask().container(container).await.map_err(missing(container))
 }
 
 /// Reads the image of a container.

@@ -4,15 +4,14 @@
 //! project's networks. Other stopped containers do block it, because they would later start without their network.
 
 use swarm_model::id::ObjectId;
-use swarm_native::types::{ContainerEntry, ServiceEntry};
+use swarm_native::types::ContainerEntry;
 
 use super::update;
 use crate::call::Call;
 use crate::error::Error;
-use crate::networks;
 use crate::node::Node;
 use crate::reply::Reply;
-use crate::retry;
+use crate::{networks, retry};
 
 /// The label that Compose sets to `True` on the containers of `docker compose run`.
 const ONE_OFF: &str = "com.docker.compose.oneoff";
@@ -26,8 +25,8 @@ pub(super) fn is_leftover(entry: &ContainerEntry) -> bool {
 
 /// Disconnects all users of `network` if each of them is a leftover on this node. Returns whether it did.
 async fn disconnect_leftovers(node: &Node, network: ObjectId) -> Result<bool, Error> {
-    let services: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
-    let here: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
+    let services = node.ask().services(None).await?;
+    let here = node.ask().containers().await?;
     let mut leftovers = Vec::new();
     for service in services.iter().map(|it| &it.service) {
         let joined = &service.template.runtime.program().networks;

@@ -3,7 +3,6 @@
 use swarm_model::container::ContainerSpec;
 use swarm_model::mount::{Mount, MountSource};
 use swarm_model::template::literal;
-use swarm_native::types::NodeEntry;
 use swarm_runtime::standalone_options::StandaloneOptions;
 use swarm_runtime::{Borrowed, Owner, Sharing};
 
@@ -36,7 +35,7 @@ pub(super) async fn resolve(
         }
     }
     if sharing.host_uts {
-        let here: NodeEntry = node.get("/v1/nodes/self", &[]).await?;
+        let here = node.ask().node("self").await?;
         *hostname = Some(literal(&here.node.description.hostname));
     }
     Ok(())

@@ -8,12 +8,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use serde_json::{Map, Value, json};
 use swarm_model::id::ObjectId;
 use swarm_model::standalone::StandaloneSpec;
+use swarm_native::ObjectEntry;
 use swarm_runtime::standalone_options::MAC_ADDRESS;
 
 use super::request::Chosen;
 use crate::body::is_set;
 use crate::error::Error;
-use crate::objects::Object;
+use crate::objects;
 
 /// Why a container cannot have both a chosen MAC address and IPv6.
 pub(super) const MAC_WITH_IPV6: &str = "in networks with IPv6, the cluster chooses the MAC address";
@@ -24,7 +25,7 @@ pub(super) const MAC_WITH_IPV6: &str = "in networks with IPv6, the cluster choos
 /// # Errors
 /// When an address is malformed.
 pub(super) fn address(
-    network: &Object,
+    network: &ObjectEntry,
     wanted: &Chosen,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Ipv4Addr>, Error> {
@@ -33,7 +34,7 @@ pub(super) fn address(
         // A container's IPv6 address ends with its IPv4 address, so choosing either address determines the other.
         let [.., a, b, c, d] = ipv6.octets();
         let ipv4 = address.unwrap_or(Ipv4Addr::new(a, b, c, d));
-        let reason = match (network.ipv6_address(ipv4), network.ipv6_subnet.as_deref()) {
+        let reason = match (objects::ipv6_address(network, ipv4), network.ipv6_subnet.as_deref()) {
             (Some((own, _)), _) if own == ipv6 => None,
             (_, Some(subnet)) => {
                 Some(format!("it has to be in {subnet}, and end with the IPv4 address"))
@@ -126,8 +127,10 @@ mod tests {
     #[test]
     fn an_ipv6_address_chooses_the_ipv4_address_at_its_end() {
         let meta = Meta::new(Revision(1), Timestamp::default());
-        let network = json!({"ID": "1", "Meta": meta, "Spec": {"Name": "a"}, "IPv6Subnet": "fd00::a00:0/120"});
-        let network: Object = serde_json::from_value(network).expect("is a network");
+        let spec = objects::parse::<swarm_model::network::NetworkSpec>(&json!({"Name": "a"}))
+            .expect("is a network");
+        let network = swarm_model::object::Object { id: Default::default(), meta, spec };
+        let network = ObjectEntry { ipv6_subnet: Some("fd00::a00:0/120".into()), ..network.into() };
         let chosen = |ipv4: &str, ipv6: &str| {
             let mut warnings = Vec::new();
             let wanted =

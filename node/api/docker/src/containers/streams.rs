@@ -3,17 +3,16 @@
 use futures::{StreamExt as _, future, stream};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
-use serde_json::Value;
 use swarm_native::types::ContainerEntry;
 use swarm_runtime::chunk::{Chunk, Size};
 use swarm_runtime::standalone_options::StandaloneOptions;
 use tokio::sync::watch;
 
-use super::{find, has_terminal, route, running};
+use super::{find, has_terminal, running};
 use crate::call::Call;
 use crate::detach::DetachKeys;
 use crate::error::Error;
-use crate::logs::{self, Source};
+use crate::logs;
 use crate::reply::{self, Reply};
 use crate::session::{self, InputRelay, Streams};
 
@@ -21,12 +20,8 @@ use crate::session::{self, InputRelay, Streams};
 const LINGER: std::time::Duration = std::time::Duration::from_secs(1);
 
 async fn logs_of(call: &Call, entry: &ContainerEntry) -> Result<Reply, Error> {
-    let source = Source {
-        path: route(&entry.id, "logs"),
-        service: entry.service,
-        has_terminal: has_terminal(entry),
-    };
-    logs::stream(call, source).await
+    let lines = call.node.ask().container_logs(&entry.id, logs::query(&call.query)?).await?;
+    Ok(logs::stream(call, lines, entry.service, has_terminal(entry)))
 }
 
 /// Streams the log of a container.
@@ -51,7 +46,7 @@ pub(crate) async fn attach(call: &mut Call, container: &str) -> Result<Reply, Er
     let (mut input, mut output) = (None, stream::empty().boxed());
     if live {
         let keys = DetachKeys::parse(call.query.text("detachKeys").unwrap_or_default())?;
-        let session = session::open(&call.node, &route(&entry.id, "attach"), &Value::Null).await?;
+        let session = call.node.ask().attach_to_container(&entry.id).await?.connect()?;
         let sizes = watch::channel(Size::default()).1;
         input = Some(InputRelay { to: session.0, sizes, keys, outlasts_client: false });
         output = streams.output(session.1, Box::new(drop));
@@ -68,7 +63,7 @@ pub(crate) async fn resize(call: &Call, container: &str) -> Result<Reply, Error>
     let (size, entry) = (call.query.size()?, find(&call.node, container).await?);
     running(&entry)?;
     let (mut input, mut output) =
-        session::open(&call.node, &route(&entry.id, "attach"), &Value::Null).await?;
+        call.node.ask().attach_to_container(&entry.id).await?.connect()?;
     let sent = input.send(&Chunk::Resize(size)).await;
     sent.map_err(|error| Error::internal(error.to_string()))?;
     // A resize is not acknowledged, and closing the connection at once could lose it.

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarm_model::container::ContainerSpec;
-use swarm_model::labels::validate_labels;
+use swarm_model::labels::{Labelled as _, validate_labels};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::runtime::{Program, RuntimeSpec, Signal};
 use swarm_model::standalone::{Input, StandaloneSpec};
 use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
@@ -65,10 +66,11 @@ pub(super) fn from_request(
         entrypoint: Some(entrypoint),
         tty: request.tty,
         no_healthcheck,
-        labels: labels.chain(request.labels.clone()).collect(),
+
         standalone: Some(standalone(request, image, &exposed)),
         ..ContainerSpec::default()
     };
+    container.set_labels(labels.chain(request.labels.clone()).collect());
     host::isolate(&mut container, host, warnings)?;
     let signal = non_empty(&request.stop_signal).or_else(|| config.stop_signal.clone());
     let signal = signal.map(|signal| signal.parse::<Signal>()).transpose();
@@ -173,7 +175,7 @@ fn spellings(request: &Request, image: &ImageDetails) -> [(&'static str, Value);
         ("HostConfig.CapDrop", json!(host.cap_drop)),
         ("HostConfig.ExtraHosts", json!(host.extra_hosts)),
         (host::CPU_SHARES, json!(host.cpu_shares)),
-        (host::PORT_BINDINGS, json!(bindings.collect::<BTreeMap<_, _>>())),
+        (host::PORT_BINDINGS, json!(bindings.into_map())),
         (host::NANO_CPUS, json!(host.nano_cpus)),
     ]
 }
@@ -186,9 +188,9 @@ fn standalone(
     exposed: &BTreeSet<String>,
 ) -> StandaloneSpec {
     let host = &request.host_config;
-    let exposed: BTreeMap<_, _> = exposed.iter().map(|port| (port, json!({}))).collect();
+    let exposed = exposed.iter().map(|port| (port, json!({}))).into_map();
     let volumes = request.volumes.keys().chain(&image.config.volumes);
-    let volumes: BTreeMap<_, _> = volumes.map(|path| (path, json!({}))).collect();
+    let volumes = volumes.map(|path| (path, json!({}))).into_map();
     let unset: Vec<_> = request.env.iter().filter(|text| !text.contains('=')).collect();
     let is_rewritten = canonical::user(&request.user).is_some_and(|user| user != request.user);
     let annotations = [

@@ -9,31 +9,32 @@ use swarm_control::standalone_addresses;
 use swarm_model::container::Network;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::Kind;
+use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::restart::RestartPolicy;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_template::TaskTemplate;
-use swarm_native::types::{ServiceEntry, Written};
+use swarm_native::ObjectEntry;
+use swarm_native::types::ServiceEntry;
 use swarm_runtime::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
 use super::{
-    create, find, host, ignored, links, membership, options, port_ranges, reworded, route,
+    create, find, host, ignored, links, membership, options, port_ranges, reworded,
     static_addresses,
 };
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
-use crate::objects::Object;
 use crate::reply::{self, Reply};
 use crate::{networks, retry, scope};
 
 /// An editable copy of the job behind a standalone container.
 struct Draft {
-    path: String,
-    version: String,
+    id: String,
+    version: Version,
     spec: ServiceSpec,
     is_active: bool,
 }
@@ -47,15 +48,18 @@ impl Draft {
                 "{container} is a task of the service {service}: update the service instead"
             )));
         }
-        let path = format!("/v1/services/{}", entry.service);
-        let ServiceEntry { service, .. } = node.get(&path, &[]).await?;
-        let (version, spec) = (service.meta.version.to_string(), ServiceSpec::clone(&service.spec));
-        Ok(Self { path, version, spec, is_active: entry.state.is_active() })
+        let id = entry.service.to_string();
+        let ServiceEntry { service, .. } = node.ask().service(&id).await?;
+        let (version, spec) = (service.meta.version, ServiceSpec::clone(&service.spec));
+        Ok(Self { id, version, spec, is_active: entry.state.is_active() })
     }
 
     async fn store(&self, node: &Node) -> Result<(), Error> {
-        let (path, query) = (format!("{}/update", self.path), [("version", self.version.as_str())]);
-        node.post::<Written>(&path, &query, &self.spec).await.map(drop).map_err(reworded)
+        node.ask()
+            .update_service(&self.id, Some(self.version), self.spec.clone().into())
+            .await
+            .map(drop)
+            .map_err(reworded)
     }
 }
 
@@ -141,11 +145,10 @@ async fn update_once(node: &Node, container: &str, body: &Value) -> Result<Reply
 /// Applies the stored limits to the running program. If the kernel refuses the limits, the `old` template is
 /// stored again, because the new limits would also make the next start fail.
 async fn apply_limits(node: &Node, container: &str, old: &TaskTemplate) -> Result<(), Error> {
-    let path = route(container, "limit");
-    let Err(refusal) = node.post::<bool>(&path, &[], &()).await else { return Ok(()) };
+    let Err(refusal) = node.ask().limit_container(container).await else { return Ok(()) };
     retry::on_conflict(|| restore(node, container, old)).await?;
     // If restoring the old limits fails too, report only the first refusal.
-    drop(node.post::<bool>(&path, &[], &()).await);
+    drop(node.ask().limit_container(container).await);
     Err(refusal)
 }
 
@@ -218,9 +221,9 @@ async fn choose_mac(node: &Node, draft: &mut Draft, wanted: &Endpoint) -> Result
         return Err(Error::conflict("a running container keeps its MAC address: stop it first"));
     }
     if static_addresses::mac(standalone).is_some() {
-        let all: Vec<Object> = node.get("/v1/networks", &[]).await?;
+        let all = node.ask().objects(Kind::Network, None).await?;
         let joined = &container.program.networks;
-        let is_joined = |it: &Object| joined.iter().any(|own| own.network.to_string() == it.id);
+        let is_joined = |it: &ObjectEntry| joined.iter().any(|own| own.network == it.id);
         if all.iter().any(|it| it.ipv6_subnet.is_some() && is_joined(it)) {
             let reason = static_addresses::MAC_WITH_IPV6;
             return Err(Error::conflict(format!(

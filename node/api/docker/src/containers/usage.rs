@@ -7,8 +7,8 @@ use futures::stream;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
-use swarm_native::types::{ContainerEntry, NodeEntry};
-use swarm_native::{TopEntry, TopProcess};
+use swarm_native::TopProcess;
+use swarm_native::types::ContainerEntry;
 use swarm_net::clock::SystemClock;
 
 use super::{find, running};
@@ -23,7 +23,7 @@ const WINDOW_MS: u64 = 500;
 const NANOS: u64 = 1_000_000;
 
 async fn processes(node: &Node, entry: &ContainerEntry) -> Result<Vec<TopProcess>, Error> {
-    let found: Vec<TopEntry> = node.get(&format!("/v1/tasks/{}/top", running(entry)?), &[]).await?;
+    let found = node.ask().task_top(&running(entry)?.to_string(), true).await?;
     Ok(found.into_iter().flat_map(|task| task.processes).collect())
 }
 
@@ -104,7 +104,7 @@ async fn measure(node: &Node, id: &str, machine: (u64, u64)) -> Result<Bytes, Er
 /// Sends one sample, or one per second until the container is removed.
 pub(crate) async fn stats(call: &Call, container: &str) -> Result<Reply, Error> {
     let (node, id) = (call.node.clone(), find(&call.node, container).await?.id);
-    let here: NodeEntry = node.get("/v1/nodes/self", &[]).await?;
+    let here = node.ask().node("self").await?;
     let resources = here.node.description.resources;
     let machine = (resources.cpu.0.div_ceil(1000), resources.memory.0);
     if call.query.text("stream").is_some() && !call.query.flag("stream") {

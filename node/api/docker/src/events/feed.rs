@@ -7,11 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, future};
-use http::Method;
 use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
-use swarm_native::types::{ContainerEntry, ContainerState, EventEntry};
-use swarm_native::{Body, BodyError};
+use swarm_native::types::{ContainerState, EventEntry, EventLine};
+use swarm_native::{BodyError, Point};
 use swarm_net::clock::SystemClock;
 use tokio::sync::watch;
 use tokio::task::unconstrained;
@@ -22,7 +21,6 @@ use crate::call::Call;
 use crate::containers::{self, summary};
 use crate::error::Error;
 use crate::filters::Filters;
-use crate::lines::translated;
 use crate::logs::time_parameter;
 use crate::node::Node;
 use crate::reply::{self, Reply};
@@ -164,44 +162,37 @@ async fn wait_for_output(node: &Node, event: &Event, at: Timestamp) {
     }
 }
 
-/// The events in a response of the native API.
-fn entries(body: Body) -> BoxStream<'static, EventEntry> {
-    let pieces = translated(body, |line, out| out.extend_from_slice(line.unwrap_or_default()));
-    let entries = pieces.flat_map(|piece| {
-        let piece = piece.unwrap_or_default();
-        let lines = piece.split(|byte| *byte == b'\n');
-        stream::iter(lines.filter_map(|it| serde_json::from_slice(it).ok()).collect::<Vec<_>>())
-    });
-    entries.boxed()
-}
-
 /// Streams events.
 pub(crate) async fn stream(call: &Call) -> Result<Reply, Error> {
     let (node, filters) = (call.node.clone(), Filters::of(&call.query)?);
     filters.allow(&FILTERS)?;
     let [since, until] = ["since", "until"].map(|name| time_parameter(&call.query, name));
     // `since=0` means all events.
-    let all = call.query.text("since").map(|_zero| "1970-01-01T00:00:00Z".to_owned());
-    let (since, until) = (since?.or(all).unwrap_or_default(), until?.unwrap_or_default());
+    let all = call.query.text("since").map(|_zero| Timestamp::default());
+    let (since, until) = (since?.or(all), until?);
     let journal = journal::of(&node).subscribe();
-    let read = if since.is_empty() { journal.borrow().written } else { 0 };
-    let answer = node
-        .send(Method::GET, "/v1/events", &[("since", &since), ("until", &until)], Bytes::new())
-        .await?;
-    let known: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
+    let read = if since.is_none() { journal.borrow().written } else { 0 };
+    let events =
+        node.ask().events(None, since.map(Point::Time), until.map(Point::Time), false).await?;
+    let entries = events.lines.0.filter_map(|line| {
+        std::future::ready(match line {
+            Ok(EventLine::Event(entry)) => Some(entry),
+            Ok(EventLine::Position { .. }) | Err(_) => None,
+        })
+    });
+    let known = node.ask().containers().await?;
     let running = known.iter().filter(|it| it.state == ContainerState::Running);
     let running = running.map(|it| it.id.clone()).collect();
-    let time =
-        |text, default| Timestamp::parse_rfc3339(text).unwrap_or(Timestamp::from_millis(default));
+
     let feed = Feed {
         node,
         filters,
         labels: known.iter().map(|entry| (entry.id.clone(), summary::labels(entry))).collect(),
         removals: Removals { running, ..Removals::default() },
-        native: Some(entries(answer.into_body())),
+        native: Some(entries.boxed()),
         journal,
         read,
-        period: time(&since, 0)..=time(&until, u64::MAX),
+        period: since.unwrap_or_default()..=until.unwrap_or(Timestamp::from_millis(u64::MAX)),
         waiting: Vec::new(),
         ready: VecDeque::new(),
     };

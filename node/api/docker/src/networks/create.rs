@@ -10,6 +10,7 @@ use swarm_model::id::NodeId;
 use swarm_model::ingress::INGRESS;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
+use swarm_model::network::NetworkSpec;
 use swarm_model::released_labels::IPV6_LABEL;
 use swarm_native::types::{NodeEntry, Written};
 
@@ -22,7 +23,7 @@ use crate::cluster::record::{Stored, require_active};
 use crate::error::Error;
 use crate::node::Node;
 use crate::reply::{self, Reply};
-use crate::scope;
+use crate::{objects, scope};
 
 /// The maximum number of subnets to try from a pool. An attempt fails if another client takes the same subnet at
 /// the same time.
@@ -201,12 +202,12 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let post = |own: Name| {
         let mut native = native.clone();
         native["Name"] = json!(own);
-        async move { node.post("/v1/networks/create", &[], &native).await }
+        async move { store(node, &native).await }
     };
     let done: Result<Written, Error> = match (pool, Name::deserialize(&native["Name"])) {
         (Some(pool), _) => create_in(node, &pool, native).await,
         (None, Ok(name)) if is_local => scope::with_name(node, Kind::Network, &name, post).await,
-        (None, _) => node.post("/v1/networks/create", &[], &native).await,
+        (None, _) => store(node, &native).await,
     };
     let done = done.map_err(|error| reworded(&wanted, error))?;
     warnings.extend(done.warnings);
@@ -232,7 +233,7 @@ fn reworded(name: &str, error: Error) -> Error {
 
 /// Creates a network with a subnet of `pool`.
 async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Written, Error> {
-    let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
+    let nodes = node.ask().nodes(None).await?;
     let address = |it: &NodeEntry| Some(*it.node.status.addr.parse::<SocketAddrV4>().ok()?.ip());
     let addresses: Vec<_> = nodes.iter().filter_map(address).collect();
     let (mut attempts, mut failed) = (0..ATTEMPTS, None);
@@ -252,18 +253,21 @@ async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Writte
             return Err(error);
         }
         native["Subnet"] = json!(subnet);
-        match node.post("/v1/networks/create", &[], &native).await {
+        match store(node, &native).await {
             Err(error) if error.status == StatusCode::BAD_REQUEST => failed = Some((subnet, error)),
             done => return done,
         }
     }
 }
 
+pub(super) async fn store(node: &Node, fields: &Value) -> Result<Written, Error> {
+    node.ask().create_object(Kind::Network, objects::parse::<NetworkSpec>(fields)?).await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::body::parse;
-    use crate::objects::Object;
     use swarm_model::meta::{Meta, Revision};
     use swarm_model::units::Timestamp;
 
@@ -315,8 +319,8 @@ mod tests {
                 json!({ "Name": "a", "Attachable": attachable, "IPAM": { "Options": options } });
             let (spec, _, _) = native(&body.to_string()).expect("is valid");
             let meta = Meta::new(Revision(1), Timestamp::default());
-            let network = json!({ "ID": "1", "Meta": meta, "Spec": spec });
-            let network: Object = serde_json::from_value(network).expect("is a network");
+            let spec = objects::parse::<NetworkSpec>(&spec).expect("is a network");
+            let network = swarm_model::object::Object { id: Default::default(), meta, spec }.into();
             let shown = crate::networks::to_docker(&network);
             assert_eq!(
                 (&shown["Attachable"], &shown["IPAM"]["Options"]),
@@ -331,8 +335,8 @@ mod tests {
         let body = json!({ "Name": "a", "IPAM": { "Config": pools } });
         let (spec, _, _) = native(&body.to_string()).expect("is valid");
         let meta = Meta::new(Revision(1), Timestamp::default());
-        let network = json!({ "ID": "1", "Meta": meta, "Spec": spec });
-        let network: Object = serde_json::from_value(network).expect("is a network");
+        let spec = objects::parse::<NetworkSpec>(&spec).expect("is a network");
+        let network = swarm_model::object::Object { id: Default::default(), meta, spec }.into();
         let shown = crate::networks::to_docker(&network);
         assert_eq!(shown["IPAM"]["Config"].as_array().and_then(|it| it.last()), Some(&pools[1]));
     }

@@ -12,10 +12,13 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS;
+use swarm_model::kind::Kind;
+use swarm_model::network::NetworkSpec;
+use swarm_model::object::Declaration as _;
 use swarm_model::released_labels::IPV6_LABEL;
 use swarm_model::service::Service;
 use swarm_model::tenant_network;
-use swarm_native::types::{ContainerEntry, ServiceEntry, Written};
+use swarm_native::ObjectEntry;
 use swarm_runtime::standalone_options::MAC_ADDRESS;
 use tokio::time::{Instant, sleep};
 
@@ -25,9 +28,9 @@ use super::error::Error;
 use super::filters::Filters;
 use super::in_use;
 use super::node::Node;
-use super::objects::Object;
 use super::reply::{self, Reply};
 use super::scope::Scope;
+use crate::objects;
 
 pub(crate) use self::create::create;
 pub(crate) use self::hotplug::prepare_change;
@@ -66,10 +69,10 @@ fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
 }
 
 /// A network in Docker's form.
-pub(crate) fn to_docker(object: &Object) -> Value {
-    let (spec, declared) = (&object.spec, Declared::of(object));
+pub(crate) fn to_docker(object: &ObjectEntry) -> Value {
+    let (spec, declared) = (NetworkSpec::of(&object.spec), Declared::of(object));
     let driver = if declared.bridge { "bridge" } else { "overlay" };
-    let mut shown = with_defaults(&object.id, &name::of(object), driver);
+    let mut shown = with_defaults(&object.id.to_string(), &name::of(object), driver);
     let mut labels = object.labels();
     labels.remove(LABEL);
     labels.remove(name::LABEL);
@@ -77,8 +80,8 @@ pub(crate) fn to_docker(object: &Object) -> Value {
     shown["Scope"] = json!(if declared.local { "local" } else { "swarm" });
     shown["Created"] = json!(object.meta.created_at);
     shown["Labels"] = json!(labels);
-    shown["Internal"] = spec["Internal"].clone();
-    shown["Ingress"] = json!(spec["Name"] == INGRESS);
+    shown["Internal"] = json!(spec.is_some_and(|it| it.internal));
+    shown["Ingress"] = json!(object.name() == INGRESS);
     let is_builtin = [INGRESS, BRIDGE].contains(&object.name());
     shown["Attachable"] = json!(!declared.not_attachable && !is_builtin);
     shown["Options"] = json!(declared.options);
@@ -89,7 +92,8 @@ pub(crate) fn to_docker(object: &Object) -> Value {
         shown["IPAM"]["Config"] = json!([declared.pool]);
         shown["IPAM"]["Config"][0]["Subnet"] = json!(subnet);
         // As in Docker, settings that a client has declared come back unchanged.
-        if declared.bridge && (spec["Subnet"].is_null() || spec["Name"] == BRIDGE) {
+        if declared.bridge && (spec.is_none_or(|it| it.subnet.is_none()) || object.name() == BRIDGE)
+        {
             let gateway = swarm_model::container::GATEWAY_ADDRESS;
             shown["IPAM"]["Config"][0]["Gateway"] = json!(gateway);
         }
@@ -102,7 +106,7 @@ pub(crate) fn to_docker(object: &Object) -> Value {
 
 /// The warnings about a network for `docker info`. Docker's client does not print the warnings of
 /// `network create`.
-pub(crate) fn warnings(network: &Object) -> Vec<String> {
+pub(crate) fn warnings(network: &ObjectEntry) -> Vec<String> {
     let mut all = Declared::of(network).warnings();
     // Version 0.6.0 did not store a requested IPv6 subnet, so every network with IPv6 gets this warning.
     if let Some(subnet) = &network.ipv6_subnet
@@ -141,10 +145,10 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
         true => used(&call.node).await?,
         false => BTreeSet::new(),
     };
-    let mut own: Vec<Object> = call.node.get("/v1/networks", &[]).await?;
+    let mut own = call.node.ask().objects(Kind::Network, None).await?;
     let scope = Scope::of(&call.node).await;
     own.retain(|network| !scope.is_foreign(Declared::of(network).node));
-    let is_new = |name: &str| own.iter().all(|network| network.spec["Name"] != name);
+    let is_new = |name: &str| own.iter().all(|network| network.name() != name);
     let predefined = PREDEFINED.iter().filter(|(name, _)| is_new(name));
     let predefined = predefined.map(|(name, driver)| with_defaults(name, name, driver));
     let all = own.iter().map(to_docker).chain(predefined);
@@ -168,11 +172,11 @@ pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> 
     if call.query.text("scope").is_some_and(|scope| scope != "swarm" && shown["Scope"] != scope) {
         return Err(Error::not_found(format!("network {network} not found")));
     }
-    let name = object.as_ref().map_or(network, Object::name);
-    let prefix = object.as_ref().and_then(Object::subnet).map_or(32, |subnet| subnet.prefix());
-    for entry in call.node.get::<Vec<ContainerEntry>>("/v1/containers", &[]).await? {
+    let name = object.as_ref().map_or(network, ObjectEntry::name);
+    let prefix = object.as_ref().and_then(ObjectEntry::subnet).map_or(32, |subnet| subnet.prefix());
+    for entry in call.node.ask().containers().await? {
         if let Some(address) = entry.addresses.get(name) {
-            let ipv6 = object.as_ref().and_then(|it| it.ipv6_address(*address));
+            let ipv6 = object.as_ref().and_then(|it| objects::ipv6_address(it, *address));
             let ipv6 = ipv6.map(|(address, length)| format!("{address}/{length}"));
             let mac =
                 entry.task_template.standalone().and_then(|it| it.annotations.get(MAC_ADDRESS));
@@ -202,21 +206,21 @@ fn missing(network: &str, error: Error) -> Error {
 /// When the network does not exist.
 pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String), Error> {
     let object = find_object(node, network).await?;
-    Ok((object.id.parse().unwrap_or_default(), object.name().to_owned()))
+    Ok((object.id, object.name().to_owned()))
 }
 
 /// The network that a container wants to join. Creates the default network if it is missing.
 ///
 /// # Errors
 /// When the network does not exist.
-pub(crate) async fn find_object(node: &Node, network: &str) -> Result<Object, Error> {
+pub(crate) async fn find_object(node: &Node, network: &str) -> Result<ObjectEntry, Error> {
     let default = if node.is_in_tenant() { tenant_network::NAME } else { BRIDGE };
     let network = if ["default", BRIDGE].contains(&network) { default } else { network };
-    let target = name::own_path(&Scope::of(node).await, network);
-    match node.get(&target, &[]).await {
+    let target = name::own(&Scope::of(node).await, network);
+    match node.ask().object(Kind::Network, &target).await {
         Err(error) if error.is_not_found() && network == default => {
             create_if_missing(node, default).await?;
-            node.get(&target, &[]).await
+            node.ask().object(Kind::Network, &target).await
         }
         other => other.map_err(|error| missing(network, error)),
     }
@@ -232,7 +236,7 @@ pub(crate) async fn create_ingress(node: &Node) -> Result<(), Error> {
 }
 
 async fn create_if_missing(node: &Node, name: &str) -> Result<(), Error> {
-    match node.post::<Written>("/v1/networks/create", &[], &json!({ "Name": name })).await {
+    match create::store(node, &json!({ "Name": name })).await {
         Err(error) if error.code != "name_taken" => Err(error),
         _exists => Ok(()),
     }
@@ -247,10 +251,10 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
     }
     let found = name::find(&call.node, network, false).await.map_err(|it| missing(network, it))?;
     let is_local = Declared::of(&found).local;
-    let (shown, id) = (format!("network {}", name::of(&found)), found.id);
-    let (target, end) = (name::path(&id), Instant::now() + REMOVE_TIMEOUT);
+    let (shown, id) = (format!("network {}", name::of(&found)), found.id.to_string());
+    let end = Instant::now() + REMOVE_TIMEOUT;
     loop {
-        let Err(error) = call.node.delete(&target, &[]).await else {
+        let Err(error) = call.node.ask().remove_object(Kind::Network, &id).await else {
             return Ok(reply::empty(StatusCode::NO_CONTENT));
         };
         let is_stopping = error.code == "in_use" && !used(&call.node).await?.contains(&id);
@@ -282,7 +286,7 @@ async fn held_by_down_nodes(node: &Node, id: &str) -> Option<String> {
 
 /// The ids of the networks that services or containers are attached to.
 async fn used(node: &Node) -> Result<BTreeSet<String>, Error> {
-    let services: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+    let services = node.ask().services(None).await?;
     let joined = services.iter().flat_map(|it| &it.service.template.runtime.program().networks);
     Ok(joined.map(|joined| joined.network.to_string()).collect())
 }

@@ -7,11 +7,11 @@
 use swarm_model::ingress::INGRESS;
 use swarm_model::kind::Kind;
 use swarm_model::standalone::unscoped;
+use swarm_native::ObjectEntry;
 
 use super::settings::Declared;
 use crate::error::Error;
-use crate::node::{self, Node};
-use crate::objects::Object;
+use crate::node::Node;
 use crate::scope::Scope;
 
 /// The label with the client's name for the ingress network. The label is hidden from Docker's clients.
@@ -29,20 +29,10 @@ pub(crate) fn shown(name: &str) -> String {
     unscoped(name).replace(SPACE, " ")
 }
 
-/// The native API path of the network that a client refers to by name or id.
-pub(crate) fn path(reference: &str) -> String {
-    node::path("networks", &native(reference))
-}
-
-/// Like [`path`], but a network of this node comes before its namesake on another node.
-pub(crate) fn own_path(scope: &Scope, reference: &str) -> String {
-    let own = native(reference).parse().ok().and_then(|it| scope.existing(Kind::Network, &it));
-    path(own.as_ref().map_or(reference, |own| own.as_str()))
-}
-
 /// The name of `network` that clients see.
-pub(super) fn of(network: &Object) -> String {
-    let own = network.spec["Labels"][LABEL].as_str().filter(|_| network.name() == INGRESS);
+pub(super) fn of(network: &ObjectEntry) -> String {
+    let own =
+        network.spec.labels().get(LABEL).map(String::as_str).filter(|_| network.name() == INGRESS);
     own.map_or_else(|| shown(network.name()), str::to_owned)
 }
 
@@ -51,20 +41,31 @@ pub(super) fn of(network: &Object) -> String {
 ///
 /// # Errors
 /// When the network does not exist, or the node refuses.
-pub(super) async fn find(node: &Node, reference: &str, anywhere: bool) -> Result<Object, Error> {
+pub(super) async fn find(
+    node: &Node,
+    reference: &str,
+    anywhere: bool,
+) -> Result<ObjectEntry, Error> {
     let scope = Scope::of(node).await;
-    let is_hidden =
-        |it: &Object| !anywhere && of(it) == reference && scope.is_foreign(Declared::of(it).node);
-    match node.get(&own_path(&scope, reference), &[]).await {
+    let is_hidden = |it: &ObjectEntry| {
+        !anywhere && of(it) == reference && scope.is_foreign(Declared::of(it).node)
+    };
+    match node.ask().object(Kind::Network, &own(&scope, reference)).await {
         Ok(found) if is_hidden(&found) => {
             Err(Error::not_found(format!("network {reference} not found")))
         }
         Err(error) if error.is_not_found() => {
-            let ingress = node.get::<Object>(&path(INGRESS), &[]).await;
+            let ingress = node.ask().object(Kind::Network, INGRESS).await;
             ingress.ok().filter(|it| of(it) == reference).ok_or(error)
         }
         other => other,
     }
+}
+
+/// The native reference for a client's. This node's own network of that name comes first.
+pub(crate) fn own(scope: &Scope, reference: &str) -> String {
+    let own = native(reference).parse().ok().and_then(|it| scope.existing(Kind::Network, &it));
+    native(own.as_ref().map_or(reference, |own| own.as_str()))
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use swarm_control::standalone_addresses::NETWORK_LABEL;
 use swarm_model::id::NodeId;
-
-use crate::objects::Object;
+use swarm_native::ObjectEntry;
 
 /// The label that stores the settings. Docker's clients do not see it.
 pub(crate) const LABEL: &str = NETWORK_LABEL;
@@ -45,11 +44,11 @@ pub(crate) struct Declared {
 
 impl Declared {
     /// The settings of a network. A network without the label is an overlay network.
-    pub(crate) fn of(network: &Object) -> Self {
-        if network.spec["Name"] == BRIDGE {
+    pub(crate) fn of(network: &ObjectEntry) -> Self {
+        if network.name() == BRIDGE {
             return Self { bridge: true, local: true, ..Self::default() };
         }
-        Self::read(network.spec["Labels"][LABEL].as_str())
+        Self::read(network.spec.labels().get(LABEL).map(String::as_str))
     }
 
     /// The settings in the value of [`LABEL`].

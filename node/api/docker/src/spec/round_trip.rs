@@ -12,12 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarm_images::Reference;
 use swarm_model::file_system::without_passwords;
-use swarm_model::fnv;
 use swarm_model::labels::LABEL_MAX;
 use swarm_model::mount::MountSource;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::runtime::RuntimeSpec;
-use swarm_model::service;
 use swarm_model::update::{Order, UpdatePolicy};
+use swarm_model::{fnv, service};
 use swarm_native::CHOSEN_PORTS;
 
 use super::container;
@@ -184,7 +184,7 @@ pub(super) fn remember(spec: &mut service::ServiceSpec, sent: &Value, hides_dige
     let free = ports.filter(|(_, port)| port.is_ingress() && port.is_free());
     found.extend(free.map(|(index, _)| (port_number(index), Value::Null)));
     // If the label is full, the largest values are shown in their translated form.
-    found.sort_by_cached_key(|(_, value)| value.to_string().len());
+    found.order_by_key(|(_, value)| value.to_string().len());
     let mut kept = SentValues::from([(STORED_FORM.to_owned(), (0, Value::Null))]);
     let mut bytes = json!(kept).to_string().len();
     for (pointer, value) in found {

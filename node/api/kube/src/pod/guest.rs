@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
 use swarm_model::companion::CompanionSpec;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::pod::ContainerRole;
 use swarm_model::service::ServiceMode;
 use swarm_model::template::{literal, stored};
@@ -42,7 +43,7 @@ pub fn guest(view: &View, pod: &Json, container: &Json) -> Result<CompanionSpec,
     }
     let mut spec = pod.container(&at, ContainerRole::Ephemeral);
     let mut known: BTreeMap<_, Vec<u8>> =
-        spec.env.iter().map(|it| (it.0.clone(), it.1.clone().into())).collect();
+        spec.env.iter().map(|it| (it.0.clone(), it.1.clone().into())).into_map();
     for item in pod.inputs.containers.values().flat_map(|it| &it.variables) {
         item.source
             .iter()

@@ -10,6 +10,7 @@ use swarm_model::config::ConfigSpec;
 use swarm_model::container::{ContainerSpec, NODE_ADDRESS};
 use swarm_model::inputs::ItemSpec;
 use swarm_model::mount::{MountSource, TmpfsSource, VolumeSource};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::pod::{Handler, Lifecycle, Processes};
 use swarm_model::probe::{Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe, ProbeScheme};
 use swarm_model::runtime::{ConfigReference, SecretReference};
@@ -165,7 +166,7 @@ impl Pod<'_> {
     pub(super) fn copy_variables(&mut self, container: &mut CompanionSpec) {
         let own = self.inputs.containers.remove(container.name.as_str()).unwrap_or_default();
         let mut plain: BTreeMap<_, Vec<u8>> =
-            container.env.iter().map(|it| (it.0.clone(), it.1.clone().into())).collect();
+            container.env.iter().map(|it| (it.0.clone(), it.1.clone().into())).into_map();
         let (mut secret, start) =
             (BTreeMap::<String, Content>::new(), self.prefix(container.name.as_str()));
         for (at, item) in own.defaults.iter().chain(&own.variables).enumerate() {

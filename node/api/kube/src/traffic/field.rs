@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use serde_json::Value;
 use swarm_model::labels::Labels;
+use swarm_model::ordering::IntoMap as _;
 
 const MISTAKES_MAX: usize = 100;
 
@@ -61,7 +62,7 @@ impl<'a> Field<'a> {
     pub(super) fn map(&self) -> Labels {
         self.require(self.value.is_object(), "an object");
         let keys = self.value.as_object().into_iter().flat_map(|it| it.keys());
-        keys.map(|key| (key.clone(), self.get(key).str().to_owned())).collect()
+        keys.map(|key| (key.clone(), self.get(key).str().to_owned())).into_map()
     }
 
     pub(super) fn port(&self) -> Option<u16> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swarm_model::edit::{EDITS_MAX, Edit};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -33,7 +34,7 @@ pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Ne
 /// The removals that are due, and the time until the next one.
 fn expire(view: &View, namespace: &str, now: Timestamp) -> (Vec<Edit>, Option<Duration>) {
     let mut all: Vec<_> = view.resources.of_kind("Event", Some(namespace)).collect();
-    all.sort_by_key(|it| it.meta.version);
+    all.order_by_key(|it| it.meta.version);
     let (mut edits, mut bytes) =
         (Vec::new(), all.iter().map(|it| it.spec.body.len()).sum::<usize>());
     for event in all.into_iter().take(EDITS_MAX / 2) {

@@ -7,6 +7,7 @@ use futures::FutureExt as _;
 use serde_json::{Value, json};
 use swarm_kube::{WORKLOADS, links};
 use swarm_model::feature::Feature;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::view::View;
 
@@ -52,7 +53,7 @@ pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Ne
         it.spec.key.kind != "PersistentVolumeClaim"
             || !is_forced && !finalizers::of(&stored::body(it)).is_empty()
     });
-    content.sort_by_key(|it| !WORKLOADS.contains(&&*it.spec.key.kind));
+    content.order_by_key(|it| !WORKLOADS.contains(&&*it.spec.key.kind));
     if is_forced {
         for object in content {
             if let Some(target) = deletion::target_of(view, &object.spec.key) {

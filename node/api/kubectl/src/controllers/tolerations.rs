@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt as _;
-use http::Method;
 use serde_json::Value;
 use swarm_kube::{History, dormant};
 use swarm_model::amendment::Amend;
@@ -12,6 +10,7 @@ use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::taint::{Effect, Taint};
 use swarm_model::task::Task;
 use swarm_model::view::View;
+use swarm_native::Replacement;
 
 use super::runner::Next;
 use crate::node::Node;
@@ -77,12 +76,7 @@ pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Ne
             {
                 0 if key.kind == "Pod" => deletion::delete_one(node, record, None).boxed().await?,
                 0 => drop(
-                    node.send(
-                        Method::POST,
-                        &format!("/v1/tasks/{}/replace", task.id),
-                        Bytes::new(),
-                    )
-                    .await?,
+                    node.ask().replace_task(&task.id.to_string(), Replacement::default()).await?,
                 ),
                 left => waits.push(Duration::from_millis(left)),
             },

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 
 use super::path::Path;
 use super::values::correlated;
@@ -42,9 +43,9 @@ fn align(schema: &Schema, old: &mut Value, new: &Value) {
         }
     } else if let (Value::Array(all), Some(below)) = (old, schema.item()) {
         let places: BTreeMap<String, usize> =
-            items(new).iter().map_while(|it| schema.identity(it)).zip(0..).collect();
+            items(new).iter().map_while(|it| schema.identity(it)).zip(0..).into_map();
         let place = |it: &Value| places.get(&schema.identity(it)?).copied();
-        all.sort_by_cached_key(|it| place(it).unwrap_or(usize::MAX));
+        all.order_by_key(|it| place(it).unwrap_or(usize::MAX));
         for (at, item) in all.iter_mut().enumerate() {
             let other = &new[place(item).unwrap_or(at)];
             align(below, item, other);

@@ -18,13 +18,14 @@ use swarm_model::node::Reachability;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_native::types::{LogEntry, TaskEntry};
+use swarm_native::types::LogEntry;
 use swarm_net::clock::SystemClock;
+use swarm_runtime::logs::LogQuery;
 use tokio::time::sleep;
 
 use self::index::{Index, Marks, Window};
 use crate::call::Call;
-use crate::node::{Node, lines, parse};
+use crate::node::Node;
 use crate::pods::{Container, Located};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
@@ -129,18 +130,16 @@ pub(crate) async fn read(
         index = Some(scan(node, task, &marks).await?);
     }
     let mut window = Window { since: query.since, skip: 0, count: usize::MAX };
-    let mut path = format!("/v1/tasks/{task}/logs?follow={}", query.follow);
-    match index {
-        Some(index) => window = index.window(query.previous, query.since, query.tail),
-        None => path.extend(query.tail.map(|tail| format!("&tail={tail}"))),
+    if let Some(index) = index {
+        window = index.window(query.previous, query.since, query.tail.take());
     }
-    path.extend(window.since.map(|since| format!("&since={since}")));
+    let query = Query { since: window.since, previous: false, ..query };
     let all = if query.follow {
         // The first line may never come, so the response cannot wait for it.
         check_node(&node.0.backend().view(), task)?;
-        entries(node, &path).await?
+        entries(node, task, None, query).await?
     } else {
-        let all = entries(node, &path).await?;
+        let all = entries(node, task, None, query).await?;
         check_first(all).await?
     };
     let own = all.filter_map(move |it| ready(line(&marks, it)));
@@ -158,23 +157,27 @@ async fn of_container(
     name: &str,
     query: Query,
 ) -> Result<Lines, Error> {
-    let (Query { follow, previous, since, tail }, task) = (query, pod.task.id);
+    let task = pod.task.id;
     if pod.task.node.is_none() {
         return Ok(futures::stream::empty().boxed());
     }
     check_node(&node.0.backend().view(), task)?;
-    let mut path =
-        format!("/v1/tasks/{task}/logs?container={name}&follow={follow}&previous={previous}");
-    path.extend(tail.map(|it| format!("&tail={it}")));
-    path.extend(since.map(|it| format!("&since={it}")));
-    let (all, marks) = (entries(node, &path).await?, Marks::new(&Container::First, &[]));
-    let all = if follow { all } else { check_first(all).await? };
+    let (all, marks) =
+        (entries(node, task, Some(name), query).await?, Marks::new(&Container::First, &[]));
+    let all = if query.follow { all } else { check_first(all).await? };
     Ok(all.filter_map(move |it| ready(line(&marks, it))).boxed())
 }
 
-async fn entries(node: &Node, path: &str) -> Result<BoxStream<'static, LogEntry>, Error> {
-    let lines = lines(node.open(path).await?.into_body());
-    Ok(lines.filter_map(|line| ready(parse(&line).ok())).boxed())
+async fn entries(
+    node: &Node,
+    task: TaskId,
+    container: Option<&str>,
+    query: Query,
+) -> Result<BoxStream<'static, LogEntry>, Error> {
+    let Query { follow, previous, since, tail } = query;
+    let wanted = LogQuery { follow, since, tail, ..LogQuery::default() };
+    let lines = node.ask().task_logs(&task.to_string(), wanted, container, previous, None).await?;
+    Ok(lines.0.filter_map(|line| ready(line.ok())).boxed())
 }
 
 /// Fails if the node of `task` is down.
@@ -212,7 +215,7 @@ fn line(marks: &Marks, entry: LogEntry) -> Option<Line> {
 }
 
 async fn scan(node: &Node, task: TaskId, marks: &Marks) -> Result<Index, Error> {
-    let mut entries = entries(node, &format!("/v1/tasks/{task}/logs")).await?;
+    let mut entries = entries(node, task, None, Query::default()).await?;
     let mut index = Index::default();
     while let Some(entry) = entries.next().await {
         if let Some(error) = entry.error {
@@ -226,8 +229,7 @@ async fn scan(node: &Node, task: TaskId, marks: &Marks) -> Result<Index, Error> 
 /// Waits until the init containers of a task have exited, and their lines have arrived.
 async fn has_started(node: Node, task: TaskId) {
     loop {
-        let answer = node.get(&format!("/v1/tasks/{task}")).await;
-        let entry = answer.and_then(|body| parse::<TaskEntry>(&body)).ok();
+        let entry = node.ask().task(&task.to_string()).await.ok();
         sleep(POLL_INTERVAL).await;
         if entry.is_none_or(|it| it.task.status.state >= ObservedState::Running) {
             return;

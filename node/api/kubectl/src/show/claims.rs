@@ -7,6 +7,7 @@ use swarm_kube::binding;
 use swarm_model::id::NodeId;
 use swarm_model::kind::Declaration as _;
 use swarm_model::object::Object;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::resource::ResourceKey;
 use swarm_model::volume::VolumeSpec;
 
@@ -160,8 +161,7 @@ fn of_volume(snapshot: &Snapshot, claim: &Value, volume: &Object, node: Option<N
 /// deleted. A namespace with a released volume maps to the time of that deletion. The caller shows such a
 /// namespace as being deleted if it has no applied objects left.
 pub(super) fn namespaces(snapshot: &Snapshot) -> BTreeMap<&str, Option<&str>> {
-    let mut names: BTreeMap<_, _> =
-        claims::members(snapshot).iter().map(|it| (it.namespace, None)).collect();
+    let mut names = claims::members(snapshot).iter().map(|it| (it.namespace, None)).into_map();
     for (volume, [_kind, namespace, _name]) in claims::volumes(snapshot) {
         if let Some(time) = claims::released_at(volume) {
             names.insert(namespace, Some(time));

@@ -22,6 +22,7 @@ mod workload;
 
 use serde_json::{Value, json};
 use swarm_kube::{REVISION_ANNOTATION, set_template};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::ServiceMode;
 
 use crate::patch::merge;
@@ -50,7 +51,7 @@ pub(crate) fn drafts<'a>(snapshot: &'a Snapshot, kind: &str) -> Vec<Draft<'a>> {
     if snapshot.has_cluster {
         all.extend(of_cluster(snapshot, kind));
     }
-    all.sort_by(|one, other| (one.namespace, &one.name).cmp(&(other.namespace, &other.name)));
+    all.order_by(|one, other| (one.namespace, &one.name).cmp(&(other.namespace, &other.name)));
     all
 }
 

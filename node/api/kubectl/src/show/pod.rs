@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarm_kube::{implied_metadata, pod_name};
 use swarm_model::amendment::{Amendment, TaskMetadata};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::template::{Context, expand, stored};
@@ -105,7 +106,7 @@ impl<'a> Pod<'a> {
         for slot in snapshot.tasks_of(record).chunk_by(|one, next| one.task.slot == next.task.slot)
         {
             let mut tasks: Vec<&TaskEntry> = slot.iter().collect();
-            tasks.sort_by_key(|it| std::cmp::Reverse(it.task.meta.created_at));
+            tasks.order_by_key(|it| std::cmp::Reverse(it.task.meta.created_at));
             for (at, entry) in tasks.iter().enumerate() {
                 let task = &entry.task;
                 // Jobs keep their ended pods. Other workloads keep an ended pod only if nothing has replaced it.

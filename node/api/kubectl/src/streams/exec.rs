@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::pending;
 use futures::{FutureExt as _, StreamExt as _};
 use swarm_model::id::TaskId;
-use swarm_native::ExecSpec;
+use swarm_native::{ExecSpec, SessionInput, SessionOutput};
 use swarm_runtime::chunk::{Chunk, Ended, Size};
 use tokio::time::timeout;
 
+use super::LOST;
 use super::console::{self, Console, Wanted};
 use super::handshake::{self, Protocol};
 use super::link::Transport;
-use super::session::{self, LOST, Session};
 use crate::call::Call;
 use crate::logs::{self, Lines};
 use crate::node::Node;
@@ -71,9 +70,7 @@ async fn run(
     if let Some(Chunk::Resize(size)) = first {
         (spec.terminal, first) = (Some(size), None);
     }
-    let body = serde_json::to_vec(&spec).map_err(Error::internal)?;
-    let path = format!("/v1/tasks/{task}/exec");
-    let session = session::open(&node, &path, body.into()).await?;
+    let session = node.0.operations(Error::from).exec(&task.to_string(), spec).await?.connect()?;
     let Ended { code, message } = relay(console, first, session).await?;
     if !message.is_empty() {
         console.screen.note(&message).await;
@@ -86,7 +83,7 @@ async fn run(
 async fn relay(
     Console { input, screen }: &mut Console,
     first: Option<Chunk>,
-    (mut to, mut from): Session,
+    (mut to, mut from): (SessionInput, SessionOutput),
 ) -> Result<Ended, Error> {
     let feed = async {
         let mut chunks = futures::stream::iter(first)
@@ -128,10 +125,11 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
     };
     let protocol = handshake::choose(call, &PROTOCOLS)?;
     if wanted.stdin && is_set("stdin") {
-        let (mut path, node) = (format!("/v1/tasks/{}/attach", pod.running()?), call.node.clone());
-        path.extend(container.name().map(|it| format!("?container={it}")));
+        let (task, node, name) =
+            (pod.running()?, call.node.clone(), container.name().map(str::to_owned));
         return handshake::accept(call, protocol, move |from| {
-            console::serve(from, protocol.0, wanted, move |it| join(it, node, path).boxed()).boxed()
+            console::serve(from, protocol.0, wanted, move |it| join(it, node, task, name).boxed())
+                .boxed()
         });
     }
     if wanted.stdin && (wanted.tty || is_set("tty")) {
@@ -146,8 +144,18 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
 
 /// Attaches a client to the task's program. As in Kubernetes, the result is not the program's exit code: kubectl
 /// reads that code from the pod.
-async fn join(console: &mut Console, node: Node, path: String) -> Result<u8, Error> {
-    let session = session::open(&node, &path, Bytes::new()).await?;
+async fn join(
+    console: &mut Console,
+    node: Node,
+    task: TaskId,
+    container: Option<String>,
+) -> Result<u8, Error> {
+    let session = node
+        .0
+        .operations(Error::from)
+        .attach_to_task(&task.to_string(), container.as_deref())
+        .await?
+        .connect()?;
     match relay(console, None, session).await? {
         Ended { code: 0, .. } => Ok(0),
         Ended { message, .. } => Err(Error::bad(message)),

@@ -12,9 +12,9 @@ use swarm_model::id::TaskId;
 use swarm_runtime::chunk::{Chunk, Ended};
 use tokio::sync::{mpsc, oneshot};
 
+use super::LOST;
 use super::handshake::{self, Protocol};
 use super::link::{Outlet, Reader, Transport};
-use super::session::{self, LOST};
 use super::spdy::Event;
 use super::spdy_link::SpdyLink;
 use crate::call::Call;
@@ -183,8 +183,8 @@ impl Pod {
         mut pieces: mpsc::Receiver<Bytes>,
         data: &Outlet,
     ) -> Result<(), Error> {
-        let path = format!("/v1/tasks/{}/forward?port={port}", self.task);
-        let (mut to, mut from) = session::open(&self.node, &path, Bytes::new()).await?;
+        let (ask, task) = (self.node.0.operations(Error::from), self.task.to_string());
+        let (mut to, mut from) = ask.forward_to_task(&task, port).await?.connect()?;
         let upload = async {
             // Send errors are ignored. If the session has ended, `download` reports the end.
             while let Some(bytes) = pieces.recv().await {

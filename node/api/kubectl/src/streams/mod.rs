@@ -7,7 +7,6 @@ mod exec;
 mod forward;
 mod handshake;
 mod link;
-mod session;
 mod spdy;
 mod spdy_headers;
 mod spdy_link;
@@ -16,3 +15,6 @@ mod tests;
 
 pub(crate) use exec::{attach, exec};
 pub(crate) use forward::forward;
+
+/// The message if a session ends without a result.
+const LOST: &str = "the session with the pod was lost";

@@ -7,6 +7,7 @@ use swarm_access::Action;
 use swarm_access::resources::{DELETE, LIST};
 use swarm_model::access::{AccessEdit, Account, AccountName};
 use swarm_model::id::AccountId;
+use swarm_model::ordering::OrderBy as _;
 
 use super::change::{commit, current, missing, parse, respond};
 use crate::errors::ApiError;
@@ -14,13 +15,15 @@ use crate::serving::answer;
 use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
-use crate::types::{AccountEntry, AccountRequest, ErrorBody, Written};
+use crate::types::{AccountEntry, AccountRequest};
+
+#[cfg(test)]
+use crate::types::Written;
 
 /// Lists accounts.
-#[utoipa::path(get, path = "/v1/accounts", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/accounts", tag = "access",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "those that the caller may see", body = [AccountEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "those that the caller may see", body = [AccountEntry]))))]
 pub(crate) async fn list(
     State(api): State<Api>,
     params: Params,
@@ -38,14 +41,13 @@ pub(crate) async fn list(
         created_at: it.created_at,
     };
     let mut entries: Vec<_> = shown.map(entry).collect();
-    entries.sort_by(|a, b| a.subject.cmp(&b.subject));
+    entries.order_by(|a, b| a.subject.cmp(&b.subject));
     Ok(read.answer(&entries))
 }
 
 /// Creates an account without credentials and grants.
-#[utoipa::path(post, path = "/v1/accounts", tag = "access", request_body = AccountRequest,
-    responses((status = 201, description = "stored", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/accounts", tag = "access", request_body = AccountRequest,
+    responses((status = 201, description = "stored", body = Written))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -63,10 +65,9 @@ pub(crate) async fn create(
 }
 
 /// Removes an account with its credentials and grants.
-#[utoipa::path(delete, path = "/v1/accounts/{ref}", tag = "access",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/accounts/{ref}", tag = "access",
     params(("ref" = String, Path, description = "user:NAME or account:NAMESPACE/NAME")),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "removed", body = Written))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(reference): Path<String>,

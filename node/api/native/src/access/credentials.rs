@@ -9,6 +9,7 @@ use swarm_model::access::{
     Access, AccessEdit, Account, AccountName, Credential, CredentialKind, Grantee,
 };
 use swarm_model::id::{AccountId, CredentialId};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::Timestamp;
 
 use super::change::{by_prefix, commit, current, parse, respond};
@@ -17,7 +18,10 @@ use crate::serving::answer;
 use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
-use crate::types::{CredentialEntry, CredentialRequest, ErrorBody, RedeemRequest, Written};
+use crate::types::{CredentialEntry, CredentialRequest, RedeemRequest};
+
+#[cfg(test)]
+use crate::types::Written;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 const TTL_MAX_MS: u64 = 36_500 * DAY_MS;
@@ -64,10 +68,9 @@ pub(super) fn validate(digest: &str, description: &str) -> Result<(), ApiError> 
 }
 
 /// Lists credentials.
-#[utoipa::path(get, path = "/v1/credentials", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/credentials", tag = "access",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "those that the caller may see", body = [CredentialEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "those that the caller may see", body = [CredentialEntry]))))]
 pub(crate) async fn list(
     State(api): State<Api>,
     params: Params,
@@ -77,7 +80,7 @@ pub(crate) async fn list(
     let access = api.backend.access();
     let mut entries: Vec<_> =
         visible(&access, api.backend.rights()).map(|it| entry(&access, it)).collect();
-    entries.sort_by(|a, b| (&a.subject, a.created_at).cmp(&(&b.subject, b.created_at)));
+    entries.order_by(|a, b| (&a.subject, a.created_at).cmp(&(&b.subject, b.created_at)));
     Ok(read.answer(&entries))
 }
 
@@ -116,9 +119,8 @@ fn long_expired(access: &Access, account: AccountId, now: Timestamp) -> Option<A
 }
 
 /// Registers a token, a key or an invitation. One for oneself ends with the credential in use.
-#[utoipa::path(post, path = "/v1/credentials", tag = "access", request_body = CredentialRequest,
-    responses((status = 201, description = "stored", body = CredentialEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/credentials", tag = "access", request_body = CredentialRequest,
+    responses((status = 201, description = "stored", body = CredentialEntry))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -170,10 +172,9 @@ pub(crate) async fn create(
 }
 
 /// Revokes a credential, and those that were registered with it.
-#[utoipa::path(delete, path = "/v1/credentials/{ref}", tag = "access",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/credentials/{ref}", tag = "access",
     params(("ref" = String, Path, description = "id, or unique prefix of the id")),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "removed", body = Written))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -191,9 +192,8 @@ pub(crate) async fn remove(
 }
 
 /// Exchanges an invitation for a token or a key. Needs no login.
-#[utoipa::path(post, path = "/v1/invitations/redeem", tag = "access", request_body = RedeemRequest,
-    responses((status = 201, description = "the new credential", body = CredentialEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/invitations/redeem", tag = "access", request_body = RedeemRequest,
+    responses((status = 201, description = "the new credential", body = CredentialEntry))))]
 pub(crate) async fn redeem(
     State(api): State<Api>,
     params: Params,

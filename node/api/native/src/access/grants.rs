@@ -12,6 +12,7 @@ use swarm_model::access::{
 };
 use swarm_model::id::{AccountId, GrantId};
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::tenant::NamespaceRecord;
 use swarm_model::view::View;
 
@@ -22,7 +23,10 @@ use crate::serving::answer;
 use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
-use crate::types::{ErrorBody, GrantEntry, GrantRequest, Written};
+use crate::types::{GrantEntry, GrantRequest};
+
+#[cfg(test)]
+use crate::types::Written;
 
 const OFFLINE_MS_MAX: u64 = 366 * 24 * 3_600_000;
 
@@ -61,10 +65,9 @@ fn gives(access: &Access, grant: &Grant, action: &Action) -> bool {
 }
 
 /// Lists grants. The parameters `verb`, `resource` and `namespace` select those that allow an action.
-#[utoipa::path(get, path = "/v1/grants", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/grants", tag = "access",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "those that the caller may see", body = [GrantEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "those that the caller may see", body = [GrantEntry]))))]
 pub(crate) async fn list(
     State(api): State<Api>,
     params: Params,
@@ -87,16 +90,15 @@ pub(crate) async fn list(
             && action.as_ref().is_none_or(|it| applies(it) && gives(&access, grant, it))
     });
     let mut entries: Vec<_> = wanted.map(|it| entry(&access, it)).collect();
-    entries.sort_by(|a, b| {
+    entries.order_by(|a, b| {
         (&a.subject, &a.namespace, &a.role).cmp(&(&b.subject, &b.namespace, &b.role))
     });
     Ok(read.answer(&entries))
 }
 
 /// Gives a role to a subject. A role of the namespace wins over a stored role of the cluster with the same name.
-#[utoipa::path(post, path = "/v1/grants", tag = "access", request_body = GrantRequest,
-    responses((status = 201, description = "stored", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/grants", tag = "access", request_body = GrantRequest,
+    responses((status = 201, description = "stored", body = Written))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -229,10 +231,9 @@ fn warnings(view: &View, access: &Access, grant: &Grant, subject: &str) -> Vec<S
 }
 
 /// Removes a grant.
-#[utoipa::path(delete, path = "/v1/grants/{ref}", tag = "access",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/grants/{ref}", tag = "access",
     params(("ref" = String, Path, description = "id, or unique prefix of the id")),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "removed", body = Written))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(reference): Path<String>,

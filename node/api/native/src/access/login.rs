@@ -15,7 +15,7 @@ use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::{Json, Params};
 use crate::state::Api;
-use crate::types::{ErrorBody, LoginBrowser, LoginFinish, LoginPrompt, LoginStart, LoginState};
+use crate::types::{LoginBrowser, LoginFinish, LoginPrompt, LoginStart, LoginState};
 
 const DEVICE_GRANT: &str = "urn:ietf:params:oauth:grant-type:device_code";
 
@@ -37,9 +37,8 @@ fn nonce(api: &Api, digest: &str, browser: &LoginBrowser) -> String {
 }
 
 /// Begins a login at the identity provider. Needs no login.
-#[utoipa::path(post, path = "/v1/login/start", tag = "access", request_body = LoginStart,
-    responses((status = 200, description = "what the user has to do", body = LoginPrompt),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/login/start", tag = "access", request_body = LoginStart,
+    responses((status = 200, description = "what the user has to do", body = LoginPrompt))))]
 pub(crate) async fn start_login(
     State(api): State<Api>,
     params: Params,
@@ -77,9 +76,8 @@ pub(crate) async fn start_login(
 }
 
 /// Exchanges a code of the identity provider for a credential of 12 hours. Needs no login.
-#[utoipa::path(post, path = "/v1/login/finish", tag = "access", request_body = LoginFinish,
-    responses((status = 200, description = "the state of the login", body = LoginState),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/login/finish", tag = "access", request_body = LoginFinish,
+    responses((status = 200, description = "the state of the login", body = LoginState))))]
 pub(crate) async fn finish_login(
     State(api): State<Api>,
     params: Params,

@@ -7,6 +7,7 @@ use swarm_model::id::RequestId;
 use swarm_model::kind::Kind;
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Reachability;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
@@ -48,7 +49,7 @@ pub(super) async fn clear(
     let mut objects: Vec<_> =
         view.objects.values().filter(|it| it.spec.namespace() == name).collect();
     // Balancers use networks.
-    objects.sort_by_key(|it| it.spec.kind() == Kind::Network);
+    objects.order_by_key(|it| it.spec.kind() == Kind::Network);
     let edits = objects.iter().map(|it| Edit::RemoveObject {
         kind: it.spec.kind(),
         id: it.id,

@@ -22,7 +22,7 @@ use crate::serving::consistency::Read;
 use crate::serving::request::{JsonWithFields, Params, Write};
 use crate::serving::{answer, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, NamespaceEntry, Written};
+use crate::types::{NamespaceEntry, Written};
 
 /// The namespaces that the caller sees.
 pub(super) fn names(api: &Api, view: &View) -> BTreeSet<Namespace> {
@@ -74,10 +74,9 @@ pub(super) fn check_exists(api: &Api, name: &Namespace) -> Result<(), ApiError> 
 }
 
 /// Lists namespaces.
-#[utoipa::path(get, path = "/v1/namespaces", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/namespaces", tag = "access",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "those that the caller may see", body = [NamespaceEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "those that the caller may see", body = [NamespaceEntry]))))]
 pub(crate) async fn list(
     State(api): State<Api>,
     params: Params,
@@ -91,11 +90,10 @@ pub(crate) async fn list(
 }
 
 /// Shows a namespace, with the services that violate its policy.
-#[utoipa::path(get, path = "/v1/namespaces/{ref}", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/namespaces/{ref}", tag = "access",
     params(("ref" = String, Path, description = "the name, or `-` for that of the request"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the namespace", body = NamespaceEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the namespace", body = NamespaceEntry))))]
 pub(crate) async fn inspect(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -110,9 +108,8 @@ pub(crate) async fn inspect(
 }
 
 /// Creates a tenant. Its level is `baseline` unless the spec has the field `Level`.
-#[utoipa::path(post, path = "/v1/namespaces", tag = "access", request_body = NamespaceSpec,
-    responses((status = 201, description = "stored", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/namespaces", tag = "access", request_body = NamespaceSpec,
+    responses((status = 201, description = "stored", body = Written))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -134,12 +131,12 @@ pub(crate) async fn create(
 /// Replaces the settings of a namespace. No task restarts.
 ///
 /// An omitted `Level`, `Trust` or `Sites` stays as it is; `Sites` may be `none`.
-#[utoipa::path(post, path = "/v1/namespaces/{ref}/update", tag = "access", request_body = NamespaceSpec,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/namespaces/{ref}/update", tag = "access",
+    request_body = NamespaceSpec,
     params(("ref" = String, Path, description = "the name"),
         ("hub" = Option<bool>, Query, description = "whether a tenant of a site belongs to its hub"),
         ("version" = Option<u64>, Query, description = "the version that the settings must have; 0 for none")),
-    responses((status = 200, description = "stored", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "stored", body = Written))))]
 pub(crate) async fn update(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -168,12 +165,12 @@ pub(crate) async fn update(
 }
 
 /// Removes a namespace with its accounts, roles, grants and images.
-#[utoipa::path(delete, path = "/v1/namespaces/{ref}", tag = "access",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/namespaces/{ref}", tag = "access",
     params(("ref" = String, Path, description = "the name"),
         ("force" = Option<bool>, Query, description = "also remove its services, volumes and other objects")),
     responses((status = 200, description = "removed", body = Written),
-        (status = 202, description = "tasks are stopping, as a warning says: repeat the request", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+        (status = 202, description = "tasks are stopping, as a warning says: repeat the request",
+        body = Written))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(reference): Path<String>,

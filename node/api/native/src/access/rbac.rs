@@ -11,6 +11,7 @@ use swarm_model::access::{
 };
 use swarm_model::id::{AccountId, GrantId};
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::{ResourceKey, ResourceSpec};
 
 use crate::errors::ApiError;
@@ -78,7 +79,7 @@ pub(crate) fn edits<'a>(
     let all = stored.map(|it| (&it.key, Some(it))).chain(removed.iter().map(|it| (it, None)));
     let mut all: Vec<_> =
         all.filter_map(|(key, record)| Some((Kind::of(key)?, key, record))).collect();
-    all.sort_by_key(|it| (it.0, it.1));
+    all.order_by_key(|it| (it.0, it.1));
     let before = pass.access();
     let mut mapping =
         Mapping { pass, access: Access::clone(&before), edits: Vec::new(), warnings: Vec::new() };

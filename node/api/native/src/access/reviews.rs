@@ -13,12 +13,11 @@ use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::{ErrorBody, Identity, Verdict};
+use crate::types::{Identity, Verdict};
 
 /// Describes the caller.
-#[utoipa::path(get, path = "/v1/whoami", tag = "access",
-    responses((status = 200, description = "the caller", body = Identity),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/whoami", tag = "access",
+    responses((status = 200, description = "the caller", body = Identity))))]
 pub(crate) async fn whoami(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let (access, rights) = (api.backend.access(), api.backend.rights());
@@ -34,13 +33,12 @@ pub(crate) async fn whoami(State(api): State<Api>, params: Params) -> Result<Res
 }
 
 /// Decides an action in the request's namespace, without performing it.
-#[utoipa::path(get, path = "/v1/can-i", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/can-i", tag = "access",
     params(("verb" = Option<String>, Query),
         ("resource" = String, Query, description = "a noun, or PLURAL[.GROUP][/SUBRESOURCE]"),
         ("name" = Option<String>, Query, description = "the object"),
         ("as" = Option<String>, Query, description = "another subject")),
-    responses((status = 200, description = "the decision", body = Verdict),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the decision", body = Verdict))))]
 pub(crate) async fn can_i(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&["verb", "resource", "name", "as", "stale"])?;
     let action = grants::asked(&params, api.backend.selection().namespace())?;

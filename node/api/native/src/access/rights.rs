@@ -10,17 +10,16 @@ use swarm_access::resources::{ALL, CREATE, DELETE, GET, LIST, UPDATE, USAGE, WAT
 use swarm_access::{Action, Rights};
 use swarm_model::namespace::Namespace;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 use super::namespaces;
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::ErrorBody;
 
 /// What the caller may do through this node.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CallerRights {
     subject: String,
@@ -38,9 +37,8 @@ pub(crate) struct CallerRights {
 }
 
 /// Lists the actions that the caller may perform.
-#[utoipa::path(get, path = "/v1/rights", tag = "access",
-    responses((status = 200, description = "the rights", body = CallerRights),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/rights", tag = "access",
+    responses((status = 200, description = "the rights", body = CallerRights))))]
 pub(crate) async fn rights(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let (own, access) = (api.backend.rights(), api.backend.access());

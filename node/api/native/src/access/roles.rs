@@ -12,13 +12,14 @@ use crate::errors::ApiError;
 use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params, Write};
 use crate::state::Api;
-use crate::types::{ErrorBody, RoleEntry, RoleRequest, Written};
+#[cfg(test)]
+use crate::types::Written;
+use crate::types::{RoleEntry, RoleRequest};
 
 /// Lists roles, the built-in ones first.
-#[utoipa::path(get, path = "/v1/roles", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/roles", tag = "access",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "those that the caller may see", body = [RoleEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "those that the caller may see", body = [RoleEntry]))))]
 pub(crate) async fn list(
     State(api): State<Api>,
     params: Params,
@@ -51,9 +52,8 @@ fn refuse_built_in(name: &str) -> Result<(), ApiError> {
 }
 
 /// Creates or replaces a role.
-#[utoipa::path(post, path = "/v1/roles", tag = "access", request_body = RoleRequest,
-    responses((status = 200, description = "stored", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/roles", tag = "access", request_body = RoleRequest,
+    responses((status = 200, description = "stored", body = Written))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -78,10 +78,9 @@ pub(crate) async fn create(
 }
 
 /// Removes a role that is not granted. The parameter `namespace` selects a role of that namespace.
-#[utoipa::path(delete, path = "/v1/roles/{ref}", tag = "access",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/roles/{ref}", tag = "access",
     params(("ref" = String, Path, description = "the name")),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "removed", body = Written))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(reference): Path<String>,

@@ -9,20 +9,20 @@ use serde::{Deserialize, Serialize};
 use swarm_access::Denial;
 use swarm_gate::SessionPort;
 use swarm_gate::audit::AuditResult;
-use utoipa::ToSchema;
 
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::{Json, Params};
 use crate::state::Api;
-use crate::types::{DashboardLink, ErrorBody};
+use crate::types::DashboardLink;
 
 const TTL_MS_MAX: usize = 30 * 24 * 3600 * 1000;
 /// Time for a new credential to reach this replica.
 pub(crate) const REPLICATION: Duration = Duration::from_millis(200);
 
 /// What a browser presents.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct SignIn {
     /// The code of a link, or a token to check.
@@ -30,7 +30,8 @@ pub(crate) struct SignIn {
 }
 
 /// The result of a sign-in.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct SignedIn {
     /// The bearer token for further requests.
@@ -40,10 +41,9 @@ pub(crate) struct SignedIn {
 }
 
 /// Creates the code of a link. Its session has the caller's rights, and ends with the caller's credential.
-#[utoipa::path(post, path = "/v1/dashboard/links", tag = "access",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/dashboard/links", tag = "access",
     params(("ttl-ms" = Option<u64>, Query, description = "the session's lifetime; default: 12 hours")),
-    responses((status = 201, description = "the code", body = DashboardLink),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 201, description = "the code", body = DashboardLink))))]
 pub(crate) async fn create_link(
     State(api): State<Api>,
     params: Params,
@@ -57,10 +57,9 @@ pub(crate) async fn create_link(
 }
 
 /// Ends one of the caller's links, and its session.
-#[utoipa::path(delete, path = "/v1/dashboard/links", tag = "access",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/dashboard/links", tag = "access",
     params(("digest" = String, Query, description = "SHA-256 of the code, in lower-case hex")),
-    responses((status = 200, description = "the link is not valid any more"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the link is not valid any more"))))]
 pub(crate) async fn remove_link(
     State(api): State<Api>,
     params: Params,
@@ -74,9 +73,8 @@ pub(crate) async fn remove_link(
 }
 
 /// Exchanges the code of a link for a token, or checks a token. Needs no credential and no quorum.
-#[utoipa::path(post, path = "/v1/dashboard/sessions", tag = "access", request_body = SignIn,
-    responses((status = 200, description = "the token, or why there is none", body = SignedIn),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/dashboard/sessions", tag = "access", request_body = SignIn,
+    responses((status = 200, description = "the token, or why there is none", body = SignedIn))))]
 pub(crate) async fn sign_in(
     State(api): State<Api>,
     params: Params,
@@ -102,9 +100,8 @@ pub(crate) async fn sign_in(
 }
 
 /// Ends the session of the request. An access token stays valid.
-#[utoipa::path(delete, path = "/v1/dashboard/sessions", tag = "access",
-    responses((status = 200, description = "whether a session has ended", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/dashboard/sessions", tag = "access",
+    responses((status = 200, description = "whether a session has ended", body = bool))))]
 pub(crate) async fn sign_out(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let gate = api.backend.gate();

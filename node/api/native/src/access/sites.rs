@@ -1,15 +1,13 @@
 //! The sites that namespaces, grants and commands select.
 
-use std::collections::BTreeMap;
-
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use swarm_federation::link::Links;
 use swarm_federation::{commands, tenants};
-use swarm_fleet::{Reports as _, Selector, store};
-use swarm_model::access::hub::HubTerms;
+use swarm_fleet::{Reports as _, Selector};
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::release::Release;
 use swarm_model::tenant::{HubMark, NamespaceSpec};
 
@@ -18,14 +16,14 @@ use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::{ErrorBody, NamespaceEntry};
+use crate::types::NamespaceEntry;
 
 pub(super) fn selector(api: &Api, text: &str) -> Result<Selector, ApiError> {
     let selector: Selector = parse(text)?;
     if selector.has_facts() {
         return Err(ApiError::invalid("only fleets select sites by facts: use labels or names"));
     }
-    if !tenants::is_hub(&api.federation.host().view()) {
+    if !api.federation.is_hub() {
         return Err(ApiError::conflict("this cluster is no hub: see `swarm site token`"));
     }
     Ok(selector)
@@ -37,9 +35,8 @@ pub(super) fn unmatched(api: &Api, text: &str, namespace: Option<&Namespace>) ->
     if hub.selected(&selector).next().is_none() {
         return Some(format!("no site matches {selector} yet"));
     }
-    let (name, view) = (namespace.filter(|it| !it.is_default())?, api.federation.host().view());
-    let own =
-        view.namespaces.get(name).and_then(|it| it.spec.sites.as_ref()?.parse::<Selector>().ok());
+    let name = namespace.filter(|it| !it.is_default())?;
+    let own = api.federation.sites_of(name);
     let is_there = own.is_some_and(|own| {
         hub.selected(&selector).any(|(site, it)| own.matches(site.as_str(), &it.labels))
     });
@@ -78,8 +75,8 @@ pub(super) fn settle(
     }
     new.hub = old.spec.hub.clone().filter(|_| to_hub.is_none());
     if to_hub == Some(true) {
-        let view = api.federation.host().view();
-        let terms = HubTerms::of(&view).filter(|_| old.tenant.is_some() && !tenants::is_hub(&view));
+        let terms =
+            api.federation.hub_terms().filter(|_| old.tenant.is_some() && !api.federation.is_hub());
         let terms = terms
             .ok_or_else(|| ApiError::conflict("only a tenant of a site can be handed to a hub"))?;
         new.hub = Some(HubMark { hub: terms.hub, tenant: None });
@@ -108,18 +105,17 @@ fn check_fleets_stay(api: &Api, new: &NamespaceSpec) -> Result<(), ApiError> {
 
 /// Refuses a namespace with fleets, which a later tenant of the name would inherit.
 pub(super) fn check_no_fleets(api: &Api, name: &Namespace) -> Result<(), ApiError> {
-    let (view, prefix) = (api.federation.host().view(), format!("fleet/{name}/"));
-    let Some((fleet, _)) = store::under(&view.records, &prefix).next() else { return Ok(()) };
+    let Some(fleet) = api.federation.first_fleet(name) else { return Ok(()) };
     Err(ApiError::conflict(format!(
         "namespace {name} still has the fleet {fleet}: see `swarm -n {name} fleet rm`"
     )))
 }
 
 /// Lists the sites that the caller can send requests to, as `/sites/NAME/PATH`.
-#[utoipa::path(get, path = "/v1/site-access", tag = "access",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/site-access", tag = "access",
     params(("sites" = Option<String>, Query, description = "a selector")),
-    responses((status = 200, description = "whether each site is online", body = BTreeMap<String, bool>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "whether each site is online",
+        body = std::collections::BTreeMap<String, bool>))))]
 pub(crate) async fn site_access(
     State(api): State<Api>,
     params: Params,
@@ -131,7 +127,6 @@ pub(crate) async fn site_access(
     let names = hub.selected(&selector).map(|it| it.0);
     let own =
         names.filter(|it| commands::user_on(&api.federation, api.backend.rights(), it).is_some());
-    let all: BTreeMap<_, _> =
-        own.map(|it| (it.to_string(), links.presence(it).is_some())).collect();
+    let all = own.map(|it| (it.to_string(), links.presence(it).is_some())).into_map();
     Ok(answer::json(StatusCode::OK, &all))
 }

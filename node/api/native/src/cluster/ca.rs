@@ -1,17 +1,13 @@
 //! `/v1/ca`: the cluster's certificate authority (CA), and its replacement.
 
-use axum::extract::State;
-use axum::response::Response;
-use http::StatusCode;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 use swarm_net::ca::certificate_pem;
 
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::consistency::Read;
-use crate::serving::request::{Params, Write};
-use crate::state::{Api, in_time};
-use crate::types::{CaNode, CaStatus, ErrorBody};
+use crate::serving::call::Call;
+use crate::state::in_time;
+use crate::types::{CaNode, CaStatus};
 
 pub(crate) fn status(view: &View) -> Result<CaStatus, ApiError> {
     let cluster = view.cluster.as_deref().ok_or_else(|| {
@@ -26,7 +22,7 @@ pub(crate) fn status(view: &View) -> Result<CaStatus, ApiError> {
             reachability: node.status.reachability,
         })
         .collect();
-    outdated.sort_by(|a, b| (&a.hostname, a.node_id).cmp(&(&b.hostname, b.node_id)));
+    outdated.order_by(|a, b| (&a.hostname, a.node_id).cmp(&(&b.hostname, b.node_id)));
     Ok(CaStatus {
         certificate: certificate_pem(&cluster.ca_certificate),
         number,
@@ -36,28 +32,22 @@ pub(crate) fn status(view: &View) -> Result<CaStatus, ApiError> {
 }
 
 /// Shows the CA's certificate, and the nodes that have certificates of an earlier CA.
-#[utoipa::path(get, path = "/v1/ca", tag = "cluster",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/ca", tag = "cluster",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the CA", body = CaStatus),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn inspect(read: Read, params: Params) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    Ok(read.answer(&status(&read.view)?))
+    responses((status = 200, description = "the CA", body = CaStatus))))]
+pub(crate) async fn inspect(api: &Call) -> Result<CaStatus, ApiError> {
+    let read = api.read().await?;
+    status(&read.view)
 }
 
 /// Begins to replace the CA. The old and the new CA are both valid until each reachable node has a new
 /// certificate. All join tokens change.
-#[utoipa::path(post, path = "/v1/ca/rotate", tag = "cluster",
-    responses((status = 200, description = "begun", body = CaStatus),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn rotate(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+#[cfg_attr(test, utoipa::path(post, path = "/v1/ca/rotate", tag = "cluster",
+    responses((status = 200, description = "begun", body = CaStatus))))]
+pub(crate) async fn rotate(api: &Call) -> Result<CaStatus, ApiError> {
+    let write = api.write()?;
     let replacing = api.backend.replace_ca(write.caller.clone(), write.request);
     let begun = in_time(write.deadline, replacing).await.map_err(|error| api.refused(error))?;
     let view = api.view_at(begun.revision).await;
-    Ok(answer::json(StatusCode::OK, &status(&view)?))
+    status(&view)
 }

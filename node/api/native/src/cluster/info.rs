@@ -8,7 +8,6 @@ use http::StatusCode;
 use serde::Serialize;
 use swarm_control::Outlook;
 use swarm_gate::backend::Consensus;
-use swarm_gate::remote::finding::PeerClock;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::job::RunPhase;
 use swarm_model::node::{Reachability, Role};
@@ -16,24 +15,26 @@ use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use tokio::time::Instant;
-use utoipa::ToSchema;
 
 use crate::errors::ApiError;
 use crate::serving::answer;
+use crate::serving::call::Call;
 use crate::serving::consistency::Read;
 use crate::serving::request::Params;
 use crate::state::Api;
 use crate::types::{
-    ClusterStatus, ErrorBody, FullDisk, Info, QuarantinedNode, ReplicaStatus, ShortService,
-    TimingStatus,
+    ClusterStatus, FullDisk, Info, QuarantinedNode, ReplicaStatus, ShortService, TimingStatus,
 };
 use crate::{services, tasks};
+#[cfg(test)]
+use swarm_gate::remote::finding::PeerClock;
 
 /// The version of the routes and their JSON.
 const API_VERSION: &str = "1";
 
 /// The version of the program that serves the request.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct VersionInfo {
     /// The version of the program.
@@ -47,16 +48,16 @@ pub(crate) struct VersionInfo {
 }
 
 /// Confirms that the daemon is serving.
-#[utoipa::path(get, path = "/v1/ping", tag = "info",
-    responses((status = 200, description = "the daemon is serving", body = String)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/ping", tag = "info",
+    responses((status = 200, description = "the daemon is serving", body = String))))]
 pub(crate) async fn ping(params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
     Ok(answer::json(StatusCode::OK, &"OK"))
 }
 
 /// Shows the version of the program that serves the request.
-#[utoipa::path(get, path = "/v1/version", tag = "info",
-    responses((status = 200, description = "the versions", body = VersionInfo)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/version", tag = "info",
+    responses((status = 200, description = "the versions", body = VersionInfo))))]
 pub(crate) async fn version(params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let info = VersionInfo {
@@ -69,12 +70,11 @@ pub(crate) async fn version(params: Params) -> Result<Response, ApiError> {
 }
 
 /// Describes this node, without contacting other nodes.
-#[utoipa::path(get, path = "/v1/info", tag = "info",
-    responses((status = 200, description = "this node", body = Info)))]
-pub(crate) async fn info(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+#[cfg_attr(test, utoipa::path(get, path = "/v1/info", tag = "info",
+    responses((status = 200, description = "this node", body = Info))))]
+pub(crate) async fn info(api: &Call) -> Result<Info, ApiError> {
     let consensus = api.backend.consensus();
-    Ok(answer::json(StatusCode::OK, &gather_info(&api, &api.backend.view(), &consensus)))
+    Ok(gather_info(api, &api.backend.view(), &consensus))
 }
 
 fn count(items: impl Iterator) -> u32 {
@@ -115,10 +115,9 @@ fn gather_info(api: &Api, view: &View, consensus: &Consensus) -> Info {
 }
 
 /// Shows an overview of the cluster.
-#[utoipa::path(get, path = "/v1/status", tag = "info",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/status", tag = "info",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the cluster", body = ClusterStatus),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the cluster", body = ClusterStatus))))]
 pub(crate) async fn status(
     State(api): State<Api>,
     params: Params,
@@ -137,8 +136,8 @@ pub(crate) async fn status(
 }
 
 /// Shows the offsets of the other members' clocks. Members that do not respond are left out.
-#[utoipa::path(get, path = "/v1/clocks", tag = "info",
-    responses((status = 200, description = "the clocks", body = Vec<PeerClock>)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/clocks", tag = "info",
+    responses((status = 200, description = "the clocks", body = Vec<PeerClock>))))]
 pub(crate) async fn clocks(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
     Ok(answer::json(StatusCode::OK, &api.backend.clocks().await))

@@ -16,16 +16,19 @@ use http::StatusCode;
 use swarm_data::guard::Departure;
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_model::command::Op;
+use swarm_model::meta::Version;
 use swarm_model::outcome::{Kind, Rejection};
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
-use crate::serving::consistency::Read;
-use crate::serving::guards::{IfRevision, IfVersion};
-use crate::serving::request::{GUARD, Json, JsonWithFields, Params, Write};
+use crate::serving::call::Call;
+use crate::serving::request::{Json, JsonWithFields, Params, Write};
 use crate::serving::{answer, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, LeaveRequest, Written};
+use crate::types::{LeaveRequest, Written};
+
+#[cfg(test)]
+use crate::serving::guards::{IfRevision, IfVersion};
 
 fn cluster(view: &View) -> Result<&Cluster, ApiError> {
     view.cluster.as_deref().ok_or_else(|| {
@@ -34,29 +37,27 @@ fn cluster(view: &View) -> Result<&Cluster, ApiError> {
 }
 
 /// Shows the cluster.
-#[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/cluster", tag = "cluster",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the cluster", body = Cluster),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn inspect(read: Read, params: Params) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+    responses((status = 200, description = "the cluster", body = Cluster))))]
+pub(super) async fn inspect(api: &Call) -> Result<Cluster, ApiError> {
+    let read = api.read().await?;
     let mut cluster = cluster(&read.view)?.clone();
     cluster.port_authority.iter_mut().for_each(|it| it.sealed_key = Default::default());
-    Ok(read.answer(&cluster))
+    Ok(cluster)
 }
 
 /// Changes the cluster's settings. `Timing` and `DefaultNetwork` keep their values if they are omitted.
-#[utoipa::path(post, path = "/v1/cluster/update", tag = "cluster", request_body = ClusterSpec,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/cluster/update", tag = "cluster", request_body = ClusterSpec,
     params(IfVersion, IfRevision),
-    responses((status = 200, description = "changed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "changed", body = Written))))]
 pub(super) async fn update(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-    JsonWithFields(mut spec, fields): JsonWithFields<ClusterSpec>,
-) -> Result<Response, ApiError> {
-    let version = params.allow(&["version", GUARD])?.version()?;
+    api: &Call,
+    version: Option<Version>,
+    spec: JsonWithFields<ClusterSpec>,
+) -> Result<Written, ApiError> {
+    let write = api.write()?;
+    let JsonWithFields(mut spec, fields) = spec;
     let stored = cluster(&api.backend.view())?.spec.clone();
     fields.keep_if_omitted("Timing", &mut spec.timing, &stored.timing);
     fields.keep_if_omitted("DefaultNetwork", &mut spec.default_network, &stored.default_network);
@@ -66,14 +67,13 @@ pub(super) async fn update(
     spec.validate().map_err(invalid)?;
     let applied = api.propose(&write, Op::UpdateCluster { version, spec }).await?;
     let id = api.backend.facts().cluster_id;
-    Ok(answer::json(StatusCode::OK, &write_response::of(&applied, id)))
+    Ok(write_response::of(&applied, id))
 }
 
 /// Makes this node leave the cluster. The response is sent when the node has left. The daemon then empties its
 /// data directory and exits.
-#[utoipa::path(post, path = "/v1/leave", tag = "cluster", request_body = LeaveRequest,
-    responses((status = 200, description = "left"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/leave", tag = "cluster", request_body = LeaveRequest,
+    responses((status = 200, description = "left"))))]
 pub(super) async fn leave(
     State(api): State<Api>,
     params: Params,

@@ -1,8 +1,5 @@
 //! `/v1/nodes`: members, their settings, and their removal.
 
-use axum::extract::{Path, State};
-use axum::response::Response;
-use http::StatusCode;
 use swarm_data::guard::Departure;
 use swarm_data::lost_data;
 use swarm_distribution::familiar;
@@ -13,18 +10,21 @@ use swarm_model::image_copies::loaded_images;
 use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Version;
 use swarm_model::node::{Availability, Node, NodeSpec, Role};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::outcome::{Kind, Rejection};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
+use crate::serving::call::Call;
 use crate::serving::consistency::Read;
 use crate::serving::filters::Filters;
-use crate::serving::guards::{IfRevision, IfVersion};
-use crate::serving::request::{GUARD, Json, Params, Write};
-use crate::serving::{answer, resolve, write_response};
+use crate::serving::{resolve, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, ManagerStatus, NodeEntry, NodeUpdate, Written};
+use crate::types::{ManagerStatus, NodeEntry, NodeUpdate, Written};
+
+#[cfg(test)]
+use crate::serving::guards::{IfRevision, IfVersion};
 
 /// Filters of the list; `name` and `id` match prefixes, and `label` matches both node labels and engine labels.
 const FILTERS: &[&str] =
@@ -65,19 +65,14 @@ fn manager_status(leads: bool, is_heard: bool, votes: bool) -> ManagerStatus {
 }
 
 /// Lists nodes.
-#[utoipa::path(get, path = "/v1/nodes", tag = "nodes",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/nodes", tag = "nodes",
     params(("filters" = Option<String>, Query, description =
             "keys: availability, engine.label, id, label, membership, name, node.label, role"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the nodes, sorted by host name", body = [NodeEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn list(
-    State(api): State<Api>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    let filters = params.allow(&["filters", "stale"])?.text("filters");
-    Ok(read.answer(&matching(&api, &read, filters)?))
+    responses((status = 200, description = "the nodes, sorted by host name", body = [NodeEntry]))))]
+pub(crate) async fn list(api: &Call, filters: Option<&str>) -> Result<Vec<NodeEntry>, ApiError> {
+    let read = api.read().await?;
+    matching(api, &read, filters)
 }
 
 /// The nodes that match `filters`, in the order of the list.
@@ -100,25 +95,19 @@ pub(crate) fn matching(
             && filters.any("membership", |value| value == "accepted")
     };
     let mut found: Vec<_> = read.view.nodes.values().map(AsRef::as_ref).filter(wanted).collect();
-    found.sort_by_key(|node| (&node.description.hostname, node.id));
+    found.order_by_key(|node| (&node.description.hostname, node.id));
     Ok(found.into_iter().map(entries(api, read)).collect())
 }
 
 /// Shows one node.
-#[utoipa::path(get, path = "/v1/nodes/{ref}", tag = "nodes",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/nodes/{ref}", tag = "nodes",
     params(("ref" = String, Path,
             description = "id, host name, unique prefix of the id, or self"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the node", body = NodeEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn inspect(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    Ok(read.answer(&find(&api, &read, &reference)?))
+    responses((status = 200, description = "the node", body = NodeEntry))))]
+pub(crate) async fn inspect(api: &Call, reference: &str) -> Result<NodeEntry, ApiError> {
+    let read = api.read().await?;
+    find(api, &read, reference)
 }
 
 /// The node that `reference` refers to.
@@ -129,24 +118,22 @@ pub(crate) fn find(api: &Api, read: &Read, reference: &str) -> Result<NodeEntry,
 
 /// Changes the role, availability and labels of a node. If no version is given, the change is retried after a
 /// concurrent change to the node.
-#[utoipa::path(post, path = "/v1/nodes/{ref}/update", tag = "nodes", request_body = NodeUpdate,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/nodes/{ref}/update", tag = "nodes", request_body = NodeUpdate,
     params(("ref" = String, Path,
             description = "id, host name, unique prefix of the id, or self"),
         IfVersion, IfRevision),
-    responses((status = 200, description = "changed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "changed", body = Written))))]
 pub(crate) async fn update(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    write: Write,
-    Json(update): Json<NodeUpdate>,
-) -> Result<Response, ApiError> {
-    let version = params.allow(&["version", GUARD])?.version()?;
+    api: &Call,
+    reference: &str,
+    version: Option<Version>,
+    update: NodeUpdate,
+) -> Result<Written, ApiError> {
+    let write = api.write()?;
     let this = api.backend.node_id();
     let now = api.backend.now();
-    let find = |view: &_| resolve::node(view, &reference, this).cloned();
-    let mut node = api.settle(&reference, find).await?;
+    let find = |view: &_| resolve::node(view, reference, this).cloned();
+    let mut node = api.settle(reference, find).await?;
     let stranded = match update.availability {
         Some(Availability::Drain) => stranded(&api.backend.view(), node.id),
         Some(Availability::Active | Availability::Pause) | None => Vec::new(),
@@ -160,7 +147,7 @@ pub(crate) async fn update(
                 let mut answer = write_response::of(&Applied { revision, done }, node.id);
                 answer.warnings = warnings;
                 answer.warnings.extend(stranded);
-                return Ok(answer::json(StatusCode::OK, &answer));
+                return Ok(answer);
             }
             Err(ProposeError::Rejected(Rejection::VersionConflict { have, .. }))
                 if version.is_none() && attempt < ATTEMPTS =>
@@ -233,27 +220,21 @@ fn change(node: &Node, update: &NodeUpdate, now: Timestamp) -> Result<Changed, A
 }
 
 /// Removes a node permanently. The node must be down, unless the removal is forced.
-#[utoipa::path(delete, path = "/v1/nodes/{ref}", tag = "nodes",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/nodes/{ref}", tag = "nodes",
     params(("ref" = String, Path, description = "id, host name, or unique prefix of the id"),
         ("force" = Option<bool>, Query, description = "also remove a node that is not down, and disconnect \
             it"),
         IfRevision),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn remove(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    write: Write,
-) -> Result<Response, ApiError> {
-    let force = params.allow(&["force", GUARD])?.switch("force")?.unwrap_or(false);
+    responses((status = 200, description = "removed", body = Written))))]
+pub(crate) async fn remove(api: &Call, reference: &str, force: bool) -> Result<Written, ApiError> {
+    let write = api.write()?;
     let this = api.backend.node_id();
     let find = |view: &View| -> Result<_, ApiError> {
-        let node = resolve::node(view, &reference, this)?;
-        resolve::certain(Kind::Node, &reference, &node.description.hostname)?;
+        let node = resolve::node(view, reference, this)?;
+        resolve::certain(Kind::Node, reference, &node.description.hostname)?;
         Ok((node.id, keeps_keys(node), data_of(view, node.id)))
     };
-    let (id, warning, volumes) = api.settle(&reference, find).await?;
+    let (id, warning, volumes) = api.settle(reference, find).await?;
     if id == this {
         let message = "a node cannot remove itself: use `swarm leave` on this node, or `swarm node rm` on \
                        another node";
@@ -306,7 +287,7 @@ pub(crate) async fn remove(
     answer.warnings.extend(images.map(|images| {
         format!("the cluster has lost {images}: load it again with `swarm image load`")
     }));
-    Ok(answer::json(StatusCode::OK, &answer))
+    Ok(answer)
 }
 
 /// The images of services that only `node` has, as a list for messages; `None` if there are none.

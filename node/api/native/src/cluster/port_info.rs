@@ -6,6 +6,7 @@ use axum::extract;
 use axum::response::Response;
 use http::{Extensions, StatusCode};
 use swarm_model::node::{Reachability, Role};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 use swarm_net::ca::certificate_pem;
 use tokio::sync::watch;
@@ -16,7 +17,7 @@ use crate::serving::answer;
 use crate::serving::consistency::Read;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::{ErrorBody, PortInfo};
+use crate::types::PortInfo;
 
 pub(crate) const PATH: &str = "/v1/port";
 /// How long a request waits for a port that is being opened.
@@ -36,7 +37,7 @@ pub(crate) fn of(view: &View) -> Option<PortInfo> {
     let authority = view.cluster.as_ref()?.port_authority.as_ref()?;
     let mut managers: Vec<_> =
         view.nodes.values().filter(|it| it.spec.role == Role::Manager).collect();
-    managers.sort_by_key(|it| it.status.reachability != Reachability::Ready);
+    managers.order_by_key(|it| it.status.reachability != Reachability::Ready);
     Some(PortInfo {
         managers: managers.iter().map(|it| it.status.addr.clone()).collect(),
         certificate: certificate_pem(&authority.certificate),
@@ -54,9 +55,8 @@ pub(crate) fn authorities(view: &View) -> Vec<String> {
 }
 
 /// Show the addresses and the CA of the managers' port
-#[utoipa::path(get, path = "/v1/port", tag = "cluster",
-    responses((status = 200, description = "the port is open", body = PortInfo),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/port", tag = "cluster",
+    responses((status = 200, description = "the port is open", body = PortInfo))))]
 pub(crate) async fn port(
     extract::State(api): extract::State<Api>,
     read: Read,

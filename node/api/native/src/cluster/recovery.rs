@@ -11,12 +11,13 @@ use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::{Json, Params};
 use crate::state::Api;
-use crate::types::{BackupAnswer, ErrorBody, RecoverRequest, RecoveryReport};
+#[cfg(test)]
+use crate::types::RecoveryReport;
+use crate::types::{BackupAnswer, RecoverRequest};
 
 /// Shows the state of this node, and what would be lost in a recovery.
-#[utoipa::path(get, path = "/v1/recovery", tag = "cluster",
-    responses((status = 200, description = "the state of this node", body = RecoveryReport),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/recovery", tag = "cluster",
+    responses((status = 200, description = "the state of this node", body = RecoveryReport))))]
 pub(crate) async fn report(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
     no_quorum(&api).await?;
@@ -27,9 +28,8 @@ pub(crate) async fn report(State(api): State<Api>, params: Params) -> Result<Res
 /// Makes this node the only voter, without the lost members. The response is sent when the decision is stored. The
 /// node then restarts; `/v1/info` shows when the node has become the leader. Each recovery increases the cluster's
 /// epoch, which `/v1/info` shows too.
-#[utoipa::path(post, path = "/v1/recovery", tag = "cluster", request_body = RecoverRequest,
-    responses((status = 202, description = "the decision is stored"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/recovery", tag = "cluster", request_body = RecoverRequest,
+    responses((status = 202, description = "the decision is stored"))))]
 pub(crate) async fn recover(
     State(api): State<Api>,
     params: Params,
@@ -44,10 +44,9 @@ pub(crate) async fn recover(
 
 /// Returns everything that is needed to recreate the cluster, including its secret keys. With `?stale=true`, the
 /// request also works without a quorum. The backup may then lack the latest changes.
-#[utoipa::path(post, path = "/v1/backup", tag = "cluster",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/backup", tag = "cluster",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the archive", body = BackupAnswer),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the archive", body = BackupAnswer))))]
 pub(crate) async fn backup(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let stale = params.allow(&["stale"])?.switch("stale")? == Some(true);
     let behind = api.barrier().await.is_err();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use swarm_gate::backend::ProposeError;
@@ -12,12 +12,12 @@ use swarm_model::view::View;
 
 use crate::errors::ApiError;
 use crate::serving::answer;
-use crate::serving::consistency::Read;
+use crate::serving::call::Call;
 use crate::serving::request::{Json, Params, Write};
 use crate::state::{Api, in_time};
-use crate::types::{ErrorBody, TokenAnswer, TokenRequest};
+use crate::types::{TokenAnswer, TokenRequest};
 
-fn role(word: &str) -> Result<Role, ApiError> {
+pub(crate) fn role(word: &str) -> Result<Role, ApiError> {
     word.parse().map_err(|error| ApiError::invalid(format!("role: {error}")))
 }
 
@@ -37,38 +37,26 @@ fn rotation(view: &View, role: Role) -> u64 {
 }
 
 /// Shows the permanent token of a role.
-#[utoipa::path(get, path = "/v1/tokens/{role}", tag = "tokens",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/tokens/{role}", tag = "tokens",
     params(("role" = Role, Path), ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the token", body = TokenAnswer),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn standing(
-    State(api): State<Api>,
-    Path(word): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    let role = role(&word)?;
+    responses((status = 200, description = "the token", body = TokenAnswer))))]
+pub(crate) async fn standing(api: &Call, role: Role) -> Result<TokenAnswer, ApiError> {
+    let read = api.read().await?;
+
     let token = api.backend.join_token(role).await.map_err(|error| api.refused(error))?;
-    Ok(read.answer(&token_answer(&api, &read.view, role, token)))
+    Ok(token_answer(api, &read.view, role, token))
 }
 
 /// Replaces the permanent token of a role and shows the new token. The old token becomes invalid.
-#[utoipa::path(post, path = "/v1/tokens/{role}/rotate", tag = "tokens",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/tokens/{role}/rotate", tag = "tokens",
     params(("role" = Role, Path)),
-    responses((status = 200, description = "the new token", body = TokenAnswer),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn rotate(
-    State(api): State<Api>,
-    Path(word): Path<String>,
-    params: Params,
-    write: Write,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
-    let role = role(&word)?;
-    let replaced = in_time(write.deadline, replace(&api, &write, role)).await;
+    responses((status = 200, description = "the new token", body = TokenAnswer))))]
+pub(crate) async fn rotate(api: &Call, role: Role) -> Result<TokenAnswer, ApiError> {
+    let write = api.write()?;
+
+    let replaced = in_time(write.deadline, replace(api, &write, role)).await;
     let (view, token) = replaced.map_err(|error| api.refused(error))?;
-    Ok(answer::json(StatusCode::OK, &token_answer(&api, &view, role, token)))
+    Ok(token_answer(api, &view, role, token))
 }
 
 /// Replaces the permanent token of `role`. Returns the new token, and a view that includes the replacement.
@@ -90,9 +78,8 @@ async fn replace(
 }
 
 /// Creates a token with a limited lifetime or number of uses.
-#[utoipa::path(post, path = "/v1/tokens", tag = "tokens", request_body = TokenRequest,
-    responses((status = 201, description = "the token", body = TokenAnswer),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/tokens", tag = "tokens", request_body = TokenRequest,
+    responses((status = 201, description = "the token", body = TokenAnswer))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,

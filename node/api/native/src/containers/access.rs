@@ -2,8 +2,6 @@
 
 use std::collections::VecDeque;
 
-use axum::extract::Request;
-use axum::response::Response;
 use futures::{StreamExt as _, stream};
 use swarm_control::node_names::NodeNames;
 use swarm_gate::remote::request::{ExecAsk, Reach};
@@ -13,15 +11,15 @@ use swarm_runtime::logs::LogQuery;
 
 use super::target::Target;
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::request::Params;
+use crate::serving::answer::Lines;
+use crate::serving::call::Call;
 use crate::tasks::logs;
 use crate::tasks::node_log_stream::NodeLogStream;
-use crate::tasks::session::{self, Client};
-use crate::types::{ErrorBody, LogEntry};
+use crate::tasks::session::{self, Session, Slot};
+use crate::types::LogEntry;
 
 /// Streams the output of a container, including the output of earlier starts.
-#[utoipa::path(get, path = "/v1/containers/{ref}/logs", tag = "containers",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/containers/{ref}/logs", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("follow" = Option<bool>, Query, description = "continue until the program ends or `until` is reached"),
         ("since" = Option<String>, Query, description = "a time"),
@@ -29,12 +27,16 @@ use crate::types::{ErrorBody, LogEntry};
         ("tail" = Option<String>, Query, description = "number of last lines, or `all`"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "one entry per line", body = LogEntry,
-            content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn output(params: Params, target: Target) -> Result<Response, ApiError> {
-    let Target { api, node, found, .. } = target;
+            content_type = "application/x-ndjson"))))]
+pub(crate) async fn output(
+    api: &Call,
+    reference: &str,
+    wanted: LogQuery,
+) -> Result<Lines<LogEntry>, ApiError> {
+    let target = Target::find(api, reference).await?;
+    let Target { node, found, .. } = target;
     let now = api.backend.now();
-    let query = logs::query(&params, now, &[])?;
+    let query = logs::as_of(wanted, now);
     let backend = api.backend.clone();
     let lines =
         move |task, query| NodeLogStream::new(backend.clone(), node, vec![task], query).entries();
@@ -53,7 +55,7 @@ pub(crate) async fn output(params: Params, target: Target) -> Result<Response, A
         }
     }
     let all = stream::iter(shares).flat_map(move |(task, query)| lines(task, query)).boxed();
-    Ok(answer::lines(logs::in_time(all, query, now).map(Ok), &api.ending))
+    Ok(api.lines(logs::in_time(all, query, now).map(Ok)))
 }
 
 /// Attaches to the program of a standalone container. If no program is running, the session waits until the
@@ -61,43 +63,38 @@ pub(crate) async fn output(params: Params, target: Target) -> Result<Response, A
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
 /// follows the response.
-#[utoipa::path(post, path = "/v1/containers/{ref}/attach", tag = "containers",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/attach", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn attach(
-    params: Params,
-    target: Target,
-    request: Request,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"))))]
+pub(crate) async fn attach(api: &Call, reference: &str) -> Result<Session, ApiError> {
+    let target = Target::find(api, reference).await?;
     target.found.check_standalone("attach to")?;
     target
         .api
         .backend
         .check_compliance(target.found.service.id, None)
         .map_err(ApiError::forbidden)?;
-    let client = Client::of(&mut request.into_parts().0, &target.api)?;
+    let slot = Slot::reserve(api)?;
     let stream = target.local()?.attach(target.found.service.id).await;
     let place = NodeNames::of(&target.view).get(target.node);
-    Ok(client.forward(&target.api, stream.map_err(ApiError::unavailable)?, place))
+    Ok(slot.session(&target.api, stream.map_err(ApiError::unavailable)?, place))
 }
 
 /// Copies files out of or into a container, as its root user. A standalone container does not have to be running.
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
 /// follows the response.
-#[utoipa::path(post, path = "/v1/containers/{ref}/files", tag = "containers", request_body = Transfer,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/files", tag = "containers",
+    request_body = Transfer,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"))))]
 pub(crate) async fn files(
-    params: Params,
-    target: Target,
-    request: Request,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
-    let (client, transfer) = Client::asking::<Transfer>(request, &target.api).await?;
+    api: &Call,
+    reference: &str,
+    transfer: Transfer,
+) -> Result<Session, ApiError> {
+    let target = Target::find(api, reference).await?;
+    let slot = Slot::reserve(api)?;
     let request = ExecRequest { user: Some("0".to_owned()), ..ExecRequest::copy(transfer) };
     let place = NodeNames::of(&target.view).get(target.node);
     let stream = if let Some(task) = target.found.running() {
@@ -113,5 +110,5 @@ pub(crate) async fn files(
         let local = target.local()?;
         Box::pin(local.copy(&target.found.service, request)).await.map_err(ApiError::conflict)?
     };
-    Ok(client.forward(&target.api, stream, place))
+    Ok(slot.session(&target.api, stream, place))
 }

@@ -1,50 +1,43 @@
 //! The routes that change the cgroups of a running standalone container. These routes change nothing in the
 //! cluster's state.
 
-use axum::response::Response;
-use http::StatusCode;
-
 use super::target::Target;
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::request::Params;
-use crate::types::ErrorBody;
+use crate::serving::call::Call;
 
-async fn set_paused(params: Params, target: Target, is_paused: bool) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+async fn set_paused(target: Target, is_paused: bool) -> Result<bool, ApiError> {
     target.found.check_standalone(if is_paused { "pause" } else { "unpause" })?;
     let is_changed = target.local()?.set_paused(target.running()?, is_paused).await;
-    Ok(answer::json(StatusCode::OK, &is_changed.map_err(ApiError::conflict)?))
+    is_changed.map_err(ApiError::conflict)
 }
 
 /// Freezes all processes of a standalone container, until it is unpaused or stopped.
-#[utoipa::path(post, path = "/v1/containers/{ref}/pause", tag = "containers",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/pause", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 200, description = "false if it was already paused", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn pause(params: Params, target: Target) -> Result<Response, ApiError> {
-    set_paused(params, target, true).await
+    responses((status = 200, description = "false if it was already paused", body = bool))))]
+pub(crate) async fn pause(api: &Call, reference: &str) -> Result<bool, ApiError> {
+    let target = Target::find(api, reference).await?;
+    set_paused(target, true).await
 }
 
 /// Lets the processes of a paused container continue.
-#[utoipa::path(post, path = "/v1/containers/{ref}/unpause", tag = "containers",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/unpause", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 200, description = "false if it was not paused", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn unpause(params: Params, target: Target) -> Result<Response, ApiError> {
-    set_paused(params, target, false).await
+    responses((status = 200, description = "false if it was not paused", body = bool))))]
+pub(crate) async fn unpause(api: &Call, reference: &str) -> Result<bool, ApiError> {
+    let target = Target::find(api, reference).await?;
+    set_paused(target, false).await
 }
 
 /// Applies the limits in the spec of a standalone container to its running program.
-#[utoipa::path(post, path = "/v1/containers/{ref}/limit", tag = "containers",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/limit", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 200, description = "false if it was not running", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn limit(params: Params, target: Target) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+    responses((status = 200, description = "false if it was not running", body = bool))))]
+pub(crate) async fn limit(api: &Call, reference: &str) -> Result<bool, ApiError> {
+    let target = Target::find(api, reference).await?;
     target.found.check_standalone("change the limits of")?;
-    let Ok(task) = target.running() else { return Ok(answer::json(StatusCode::OK, &false)) };
+    let Ok(task) = target.running() else { return Ok(false) };
     let template = &target.found.service.template;
     let is_applied = target.local()?.limit(task, template).await.map_err(ApiError::conflict)?;
-    Ok(answer::json(StatusCode::OK, &is_applied))
+    Ok(is_applied)
 }

@@ -7,6 +7,7 @@ use swarm_model::address::Holder;
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::job::RunPhase;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::restart::RestartCondition;
 use swarm_model::service::Service;
 use swarm_model::standalone::unscoped;
@@ -40,7 +41,7 @@ pub(super) fn all(view: &View, node: NodeId) -> impl Iterator<Item = Container> 
 pub(super) fn standalone(view: &View, node: NodeId, service: &Arc<Service>) -> Option<Container> {
     service.template.standalone().filter(|it| it.node == node)?;
     let mut tasks: Vec<_> = view.tasks_of(service.id).cloned().collect();
-    tasks.sort_by_key(|task| (task.slot.run(), task.restart.attempts, task.meta.created_at));
+    tasks.order_by_key(|task| (task.slot.run(), task.restart.attempts, task.meta.created_at));
     Some(Container { service: service.clone(), tasks })
 }
 

@@ -1,8 +1,7 @@
 //! The routes that read the writable layer of a standalone container. They list the container's changes, report
 //! the size of the changes, export all files as an archive, and create a new image. The container may be running.
 
-use axum::response::Response;
-use http::{HeaderValue, StatusCode, header};
+use axum::body::Body;
 use swarm_access::Action;
 use swarm_access::resources::{CREATE, IMAGES};
 use swarm_build::{Commit, ContainerFiles, Error};
@@ -14,10 +13,9 @@ use super::target::Target;
 use crate::errors::ApiError;
 use crate::images::image_names::{self, images_in};
 use crate::monitoring::disk_usage;
-use crate::serving::answer;
 use crate::serving::archives::written;
-use crate::serving::request::{Json, Params};
-use crate::types::{CommitRequest, ErrorBody, FileChange, ImageName};
+use crate::serving::call::Call;
+use crate::types::{CommitRequest, FileChange, ImageName};
 
 fn failed(error: Error) -> ApiError {
     match error {
@@ -50,44 +48,41 @@ where
 }
 
 /// Lists the files of a standalone container that differ from its image.
-#[utoipa::path(get, path = "/v1/containers/{ref}/changes", tag = "containers",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/containers/{ref}/changes", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
     responses((status = 200, description = "the changes; a directory is listed before its entries",
-            body = [FileChange]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn changes(params: Params, target: Target) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+            body = [FileChange]))))]
+pub(crate) async fn changes(api: &Call, reference: &str) -> Result<Vec<FileChange>, ApiError> {
+    let target = Target::find(api, reference).await?;
     let open = with_files(&target, "compare the files of")?;
     let list = move || open(|files: &ContainerFiles, _: &Images| files.changes());
     let changes = Blocking::Threads.run(list).await.map_err(failed)?.into_iter();
     let changes = changes.map(|(path, kind)| FileChange { path: path.display().to_string(), kind });
-    Ok(answer::json(StatusCode::OK, &changes.collect::<Vec<_>>()))
+    Ok(changes.collect::<Vec<_>>())
 }
 
 /// Adds up the sizes of the files that a container has added or modified.
-#[utoipa::path(get, path = "/v1/containers/{ref}/size", tag = "containers",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/containers/{ref}/size", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 200, description = "bytes", body = u64),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn size(params: Params, target: Target) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+    responses((status = 200, description = "bytes", body = u64))))]
+pub(crate) async fn size(api: &Call, reference: &str) -> Result<u64, ApiError> {
+    let target = Target::find(api, reference).await?;
     if let Some(task) = target.found.of_service().map(|task| task.id) {
         let dir = target.api.backend.facts().data_dir;
         let measure = move || disk_usage::of_layer(&dir, task);
-        return Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await));
+        return Ok(Blocking::Threads.run(measure).await);
     }
     let open = with_files(&target, "measure the files of")?;
     let measure = move || open(|files: &ContainerFiles, _: &Images| files.size());
-    Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await.map_err(failed)?))
+    Blocking::Threads.run(measure).await.map_err(failed)
 }
 
 /// Returns all files of a standalone container as an archive. The files of mounts are not included.
-#[utoipa::path(get, path = "/v1/containers/{ref}/export", tag = "containers",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/containers/{ref}/export", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 200, description = "the archive", body = Vec<u8>, content_type = "application/x-tar"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn export(params: Params, target: Target) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+    responses((status = 200, description = "the archive", body = Vec<u8>, content_type = "application/x-tar"))))]
+pub(crate) async fn export(api: &Call, reference: &str) -> Result<Body, ApiError> {
+    let target = Target::find(api, reference).await?;
     let open = with_files(&target, "export")?;
     let images = images_in(&target.api, &target.found.service.spec.namespace)?;
     let permit = images.transfer_permit().await;
@@ -95,28 +90,25 @@ pub(crate) async fn export(params: Params, target: Target) -> Result<Response, A
         let _permit = permit;
         open(move |files: &ContainerFiles, _: &Images| files.export(&mut to))
     });
-    let mut response = Response::new(archive.await.map_err(failed)?);
-    let kind = HeaderValue::from_static("application/x-tar");
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
-    Ok(response)
+    archive.await.map_err(failed)
 }
 
 /// Creates an image from the files of a standalone container. The files of mounts are not included.
-#[utoipa::path(post, path = "/v1/containers/{ref}/commit", tag = "containers", request_body = CommitRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/commit", tag = "containers",
+    request_body = CommitRequest,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 201, description = "the image", body = ImageName),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 201, description = "the image", body = ImageName))))]
 pub(crate) async fn commit(
-    params: Params,
-    target: Target,
-    Json(request): Json<Box<CommitRequest>>,
-) -> Result<Response, ApiError> {
+    api: &Call,
+    reference: &str,
+    request: Box<CommitRequest>,
+) -> Result<ImageName, ApiError> {
+    let target = Target::find(api, reference).await?;
     target.api.backend.rights().check(&Action::new(
         CREATE,
         IMAGES,
         Some(&target.found.service.spec.namespace),
     ))?;
-    params.allow(&[])?;
     let CommitRequest { name, config, changes, author, comment, pause } = *request;
     let name =
         name.map(|name| name.parse::<Reference>().map_err(image_names::failed)).transpose()?;
@@ -150,5 +142,5 @@ pub(crate) async fn commit(
     });
     let digest = stored.await.map_err(|_panic| ApiError::internal("the commit has crashed"))?;
     let id = digest.map_err(failed)?.to_string();
-    Ok(answer::json(StatusCode::CREATED, &ImageName { name: shown, id, warning: None }))
+    Ok(ImageName { name: shown, id, warning: None })
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::response::Response;
 use futures::stream;
 use http::StatusCode;
 use swarm_model::command::Op;
@@ -14,50 +13,47 @@ use super::changes::attribute;
 use super::find::NOT_STARTED;
 use super::target::Target;
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::request::{Params, Write};
-use crate::types::{ContainerEnd, ContainerState, ErrorBody};
+use crate::serving::answer::Lines;
+use crate::serving::call::Call;
+use crate::serving::request::Params;
+use crate::types::{ContainerEnd, ContainerState};
 
 const KILL: Stop = Stop { signal: Some(Signal::KILL), grace: Some(Duration::ZERO) };
 
-fn signal_of(params: &Params) -> Result<Option<Signal>, ApiError> {
+pub(crate) fn signal_of(params: &Params) -> Result<Option<Signal>, ApiError> {
     let signal = params.text("signal").map(str::parse::<Signal>).transpose();
     signal.map_err(|error| ApiError::invalid(error.to_string()))
 }
 
-fn stop_of(params: &Params) -> Result<Stop, ApiError> {
+pub(crate) fn stop_of(params: &Params) -> Result<Stop, ApiError> {
     let most = usize::try_from(STOP_GRACE_MAX_MS).unwrap_or(usize::MAX);
     let grace = params.count("grace-ms", 0..=most)?.map(|it| Duration::from_millis(it as u64));
     Ok(Stop { signal: signal_of(params)?, grace })
 }
 
-/// The response, which tells whether the request has changed anything.
-fn changed(is_changed: bool) -> Result<Response, ApiError> {
-    Ok(answer::json(StatusCode::OK, &is_changed))
-}
-
 /// Starts a standalone container. If the container belongs to a service and `restart` is set, a new task replaces
 /// the container.
-#[utoipa::path(post, path = "/v1/containers/{ref}/start", tag = "containers",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/start", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("restart" = Option<bool>, Query, description = "if it runs, stop it first"),
         ("signal" = Option<String>, Query, description = "default: its stop signal"),
         ("grace-ms" = Option<u64>, Query, description = "time until SIGKILL; default: its grace period")),
-    responses((status = 200, description = "false if it was already running", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "false if it was already running", body = bool))))]
 pub(crate) async fn start(
-    params: Params,
-    write: Write,
-    mut target: Target,
-) -> Result<Response, ApiError> {
-    let stop = stop_of(params.allow(&["grace-ms", "restart", "signal"])?)?;
+    api: &Call,
+    reference: &str,
+    restart: bool,
+    stop: Stop,
+) -> Result<bool, ApiError> {
+    let write = api.write()?;
+    let mut target = Target::find(api, reference).await?;
     let is_active = target.state().is_active();
-    if is_active && params.switch("restart")? != Some(true) {
-        return changed(false);
+    if is_active && !restart {
+        return Ok(false);
     }
     if let Some(task) = target.found.of_service().map(|task| task.id).filter(|_task| is_active) {
         Box::pin(target.replace_task(&write, task, stop)).await?;
-        return changed(true);
+        return Ok(true);
     }
     target.found.check_standalone("start")?;
     let ports = if is_active { Ok(()) } else { target.check_ports().await };
@@ -76,7 +72,7 @@ pub(crate) async fn start(
         },
         Err(obstacle) => Some(obstacle.message),
     };
-    let Some(reason) = refusal else { return changed(true) };
+    let Some(reason) = refusal else { return Ok(true) };
     // Stop a container that failed to start, so that it is neither restarted nor left waiting.
     Box::pin(target.halt(&write, KILL)).await?;
     Err(ApiError::invalid(format!("container {} did not start: {reason}", target.found.name())))
@@ -84,18 +80,14 @@ pub(crate) async fn start(
 
 /// Stops a container. A standalone container is not started again by its restart policy. For the container of a
 /// service, the service's restart policy decides whether a new task follows.
-#[utoipa::path(post, path = "/v1/containers/{ref}/stop", tag = "containers",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/stop", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("signal" = Option<String>, Query, description = "default: its stop signal"),
         ("grace-ms" = Option<u64>, Query, description = "time until SIGKILL; default: its grace period")),
-    responses((status = 200, description = "false if it was not running", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn stop(
-    params: Params,
-    write: Write,
-    mut target: Target,
-) -> Result<Response, ApiError> {
-    let stop = stop_of(params.allow(&["grace-ms", "signal"])?)?;
+    responses((status = 200, description = "false if it was not running", body = bool))))]
+pub(crate) async fn stop(api: &Call, reference: &str, stop: Stop) -> Result<bool, ApiError> {
+    let write = api.write()?;
+    let mut target = Target::find(api, reference).await?;
     let is_active = target.state().is_active();
     if is_active && target.found.of_service().is_some() {
         Box::pin(target.end_task(stop)).await?;
@@ -111,34 +103,33 @@ pub(crate) async fn stop(
             other => other?,
         }
     }
-    changed(is_active)
+    Ok(is_active)
 }
 
 /// Sends a signal to the program of a container.
-#[utoipa::path(post, path = "/v1/containers/{ref}/signal", tag = "containers",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/{ref}/signal", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("signal" = String, Query, description = "name or number")),
-    responses((status = 200, description = "sent", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn signal(params: Params, target: Target) -> Result<Response, ApiError> {
-    let signal = signal_of(params.allow(&["signal"])?)?;
+    responses((status = 200, description = "sent", body = bool))))]
+pub(crate) async fn signal(
+    api: &Call,
+    reference: &str,
+    signal: Option<Signal>,
+) -> Result<bool, ApiError> {
+    let target = Target::find(api, reference).await?;
     let signal = signal.ok_or_else(|| ApiError::invalid("the parameter `signal` is missing"))?;
     target.local()?.signal(target.running()?, signal).await.map_err(ApiError::conflict)?;
-    changed(true)
+    Ok(true)
 }
 
 /// Removes a standalone container with its files.
-#[utoipa::path(delete, path = "/v1/containers/{ref}", tag = "containers",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/containers/{ref}", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("force" = Option<bool>, Query, description = "kill it if it runs")),
-    responses((status = 200, description = "removed", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn remove(
-    params: Params,
-    write: Write,
-    mut target: Target,
-) -> Result<Response, ApiError> {
-    let force = params.allow(&["force"])?.switch("force")?.unwrap_or(false);
+    responses((status = 200, description = "removed", body = bool))))]
+pub(crate) async fn remove(api: &Call, reference: &str, force: bool) -> Result<bool, ApiError> {
+    let write = api.write()?;
+    let mut target = Target::find(api, reference).await?;
     target.found.check_standalone("remove")?;
     if target.state().is_active() && !force {
         return Err(ApiError::conflict(format!(
@@ -154,23 +145,28 @@ pub(crate) async fn remove(
     while !target.is_gone {
         target.advance().await?;
     }
-    changed(true)
+    Ok(true)
 }
 
 /// Waits until a container has exited or has been removed, depending on `condition`. The response headers are sent
 /// at once; any exit after that point is reported.
-#[utoipa::path(get, path = "/v1/containers/{ref}/wait", tag = "containers",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/containers/{ref}/wait", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("condition" = Option<String>, Query, description = "not-running (default), next-exit or removed")),
-    responses((status = 200, description = "one line", body = ContainerEnd, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn wait(params: Params, mut target: Target) -> Result<Response, ApiError> {
-    let condition = params.allow(&["condition"])?.text("condition").unwrap_or("not-running");
+    responses((status = 200, description = "one line", body = ContainerEnd,
+        content_type = "application/x-ndjson"))))]
+pub(crate) async fn wait(
+    api: &Call,
+    reference: &str,
+    condition: Option<&str>,
+) -> Result<Lines<ContainerEnd>, ApiError> {
+    let mut target = Target::find(api, reference).await?;
+    let condition = condition.unwrap_or("not-running");
     if !["not-running", "next-exit", "removed"].contains(&condition) {
         let known = "is not one of: not-running, next-exit, removed";
         return Err(ApiError::invalid(format!("parameter condition: \"{condition}\" {known}")));
     }
-    let (until_removed, ending) = (condition == "removed", target.api.ending.clone());
+    let until_removed = condition == "removed";
     let mut is_due = condition == "not-running";
     let end = async move {
         let mut code = None;
@@ -192,5 +188,5 @@ pub(crate) async fn wait(params: Params, mut target: Target) -> Result<Response,
             }
         }
     };
-    Ok(answer::lines(stream::once(Box::pin(end)), &ending))
+    Ok(api.lines(stream::once(Box::pin(end))))
 }

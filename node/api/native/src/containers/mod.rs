@@ -15,12 +15,10 @@ pub(super) mod lifecycle;
 mod obstacle;
 mod target;
 
-use axum::extract::State;
-use axum::response::Response;
-use http::StatusCode;
 use swarm_model::command::Op;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::placement::Placement;
 use swarm_model::restart::Reschedule;
 use swarm_model::runtime::RuntimeSpec;
@@ -31,44 +29,37 @@ use swarm_state::readers::all_read;
 use self::target::Target;
 use super::errors::ApiError;
 use super::state::Api;
-use super::types::{ContainerEntry, ContainerRequest, ContainerState, ErrorBody, Written};
+use super::types::{ContainerEntry, ContainerRequest, ContainerState, Written};
 use super::{services, warnings};
 use crate::images::image_pins;
 use crate::services::node_ids;
-use crate::serving::consistency::Read;
-use crate::serving::request::{Json, Params, Write};
-use crate::serving::{answer, write_response};
+use crate::serving::call::Call;
+use crate::serving::write_response;
 
 /// Lists the containers of this node.
-#[utoipa::path(get, path = "/v1/containers", tag = "containers",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/containers", tag = "containers",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "newest first", body = [ContainerEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn list(
-    State(api): State<Api>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+    responses((status = 200, description = "newest first", body = [ContainerEntry]))))]
+pub(super) async fn list(api: &Call) -> Result<Vec<ContainerEntry>, ApiError> {
+    let read = api.read().await?;
     let node = api.backend.node_id();
     let mut all: Vec<_> =
         find::all(&read.view, node).map(|it| it.entry(&read.view, node)).collect();
-    all.sort_by_key(|entry| std::cmp::Reverse(entry.created_at));
-    mark_paused(&api, &mut all).await;
-    Ok(read.answer(&all))
+    all.order_by_key(|entry| std::cmp::Reverse(entry.created_at));
+    mark_paused(api, &mut all).await;
+    Ok(all)
 }
 
 /// Shows one container.
-#[utoipa::path(get, path = "/v1/containers/{ref}", tag = "containers",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/containers/{ref}", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the container", body = ContainerEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn inspect(params: Params, target: Target) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+    responses((status = 200, description = "the container", body = ContainerEntry))))]
+pub(super) async fn inspect(api: &Call, reference: &str) -> Result<ContainerEntry, ApiError> {
+    let target = Target::find(api, reference).await?;
     let mut entry = target.found.entry(&target.view, target.node);
     mark_paused(&target.api, std::slice::from_mut(&mut entry)).await;
-    Ok(answer::json(StatusCode::OK, &entry))
+    Ok(entry)
 }
 
 /// Asks the runtime which containers are paused, and sets `paused` in their entries.
@@ -112,25 +103,20 @@ fn job(
 }
 
 /// Creates a standalone container on this node, and does not start it.
-#[utoipa::path(post, path = "/v1/containers/create", tag = "containers", request_body = ContainerRequest,
-    responses((status = 201, description = "created", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn create(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-    Json(request): Json<ContainerRequest>,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+#[cfg_attr(test, utoipa::path(post, path = "/v1/containers/create", tag = "containers",
+    request_body = ContainerRequest,
+    responses((status = 201, description = "created", body = Written))))]
+pub(super) async fn create(api: &Call, request: ContainerRequest) -> Result<Written, ApiError> {
+    let write = api.write()?;
     let id = ServiceId::from_raw(api.backend.draw_id());
     let spec = job(id, &api.backend.view(), api.backend.node_id(), request)?;
-    let spec = services::declared(&api, &api.backend.view(), spec, None)?;
-    let spec = node_ids::complete(&api, spec, None).await?;
-    let (spec, fallbacks) = image_pins::pin(&api, spec, None).await?;
-    let (spec, write) = (Box::new(spec), write.after_registry(&api));
+    let spec = services::declared(api, &api.backend.view(), spec, None)?;
+    let spec = node_ids::complete(api, spec, None).await?;
+    let (spec, fallbacks) = image_pins::pin(api, spec, None).await?;
+    let (spec, write) = (Box::new(spec), write.after_registry(api));
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
     let mut written = write_response::of(&applied, id);
-    warnings::add(&api, None, &mut written).await;
+    warnings::add(api, None, &mut written).await;
     written.warnings.extend(fallbacks);
-    Ok(answer::json(StatusCode::CREATED, &written))
+    Ok(written)
 }

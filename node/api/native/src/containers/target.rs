@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, Path};
-use http::request::Parts;
 use swarm_gate::backend::LocalContainers;
 use swarm_model::event::{Event, Subject};
 use swarm_model::id::{NodeId, TaskId};
@@ -11,7 +9,7 @@ use swarm_model::view::View;
 
 use super::find::{self, Container};
 use crate::errors::ApiError;
-use crate::serving::consistency::Read;
+use crate::serving::call::Call;
 use crate::state::Api;
 use crate::types::ContainerState;
 
@@ -26,20 +24,14 @@ pub(crate) struct Target {
     pub(super) is_gone: bool,
 }
 
-impl FromRequestParts<Api> for Target {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
-        let path = Path::<String>::from_request_parts(parts, api).await;
-        let Path(reference) = path.map_err(|error| ApiError::invalid(error.to_string()))?;
-        let read = Read::from_request_parts(parts, api).await?;
-        let node = api.backend.node_id();
-        let found = read.found(find::one(&read.view, node, &reference))?;
-        Ok(Self { api: api.clone(), node, view: read.view, found, is_gone: false })
-    }
-}
-
 impl Target {
+    pub(super) async fn find(api: &Call, reference: &str) -> Result<Self, ApiError> {
+        let read = api.read_unmarked().await?;
+        let node = api.backend.node_id();
+        let found = read.found(find::one(&read.view, node, reference))?;
+        Ok(Self { api: Api::clone(api), node, view: read.view, found, is_gone: false })
+    }
+
     pub(super) fn state(&self) -> ContainerState {
         if self.is_gone { ContainerState::Exited } else { self.found.state(&self.view) }
     }

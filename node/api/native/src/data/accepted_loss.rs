@@ -13,15 +13,14 @@ use crate::errors::ApiError;
 use crate::serving::request::{Params, Write};
 use crate::serving::{answer, resolve, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, Written};
+use crate::types::Written;
 
 /// Gives up the lost data of a service, so that its tasks start empty. Data that still exist are never touched.
-#[utoipa::path(post, path = "/v1/services/{ref}/accept-loss", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/accept-loss", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("slot" = Option<u32>, Query, description = "give up only the data of this slot"),
         ("node" = Option<String>, Query, description = "the node to which the folders were copied")),
-    responses((status = 200, description = "the warnings name what was given up", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the warnings name what was given up", body = Written))))]
 pub(crate) async fn accept(
     State(api): State<Api>,
     Path(reference): Path<String>,

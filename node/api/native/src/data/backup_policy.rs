@@ -26,7 +26,7 @@ use crate::errors::ApiError;
 use crate::serving::request::{Json, Params, Write};
 use crate::serving::{answer, resolve, write_response};
 use crate::state::Api;
-use crate::types::{BackupPassword, BackupSettings, BackupStatus, ErrorBody, Written};
+use crate::types::{BackupPassword, BackupSettings, BackupStatus, Written};
 
 pub(crate) const SET_DEFAULT: &str = "set one with `swarm volume update --all --backup-to TARGET`";
 
@@ -104,9 +104,9 @@ pub(crate) fn require_admin(api: &Api, what: &str) -> Result<(), ApiError> {
 ///
 /// `ref` is a volume, the path of a folder, `*` for the default of the cluster, or `*NAMESPACE` for that of a
 /// namespace.
-#[utoipa::path(get, path = "/v1/volumes/{ref}/backup/policy", tag = "volumes", params(("ref" = String, Path)),
-    responses((status = 200, description = "the settings", body = BackupSettings),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/volumes/{ref}/backup/policy", tag = "volumes",
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "the settings", body = BackupSettings))))]
 pub(crate) async fn show(
     State(api): State<Api>,
     reference: Option<Path<String>>,
@@ -142,10 +142,10 @@ pub(crate) async fn show(
 }
 
 /// Changes the settings of scheduled backups. The first backup to a new target starts at once.
-#[utoipa::path(post, path = "/v1/volumes/{ref}/backup/policy", tag = "volumes", request_body = BackupSettings,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/volumes/{ref}/backup/policy", tag = "volumes",
+    request_body = BackupSettings,
     params(("ref" = String, Path)),
-    responses((status = 200, description = "changed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "changed", body = Written))))]
 pub(crate) async fn update(
     State(api): State<Api>,
     reference: Option<Path<String>>,
@@ -288,9 +288,8 @@ async fn exclude(
 }
 
 /// Shows the passwords of all policies. Of the former ones, those that followed a default are left out.
-#[utoipa::path(post, path = "/v1/backup/passwords", tag = "cluster",
-    responses((status = 200, description = "by directory", body = Vec<BackupPassword>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/backup/passwords", tag = "cluster",
+    responses((status = 200, description = "by directory", body = Vec<BackupPassword>))))]
 pub(crate) async fn passwords(
     State(api): State<Api>,
     params: Params,

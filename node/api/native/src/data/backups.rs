@@ -16,6 +16,7 @@ use swarm_gate::remote::request::Reach;
 use swarm_model::backup::{BackupTarget, CLUSTER};
 use swarm_model::id::{NodeId, ObjectId, RequestId};
 use swarm_model::name::Name;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 use swarm_volumes::replaced_suffix;
 
@@ -25,9 +26,7 @@ use crate::serving::request::{Json, Params, Write};
 use crate::serving::{answer, resolve};
 use crate::state::Api;
 use crate::tasks::session;
-use crate::types::{
-    BackupRun, ErrorBody, RestorePoints, RestoreRequest, Restoring, SnapshotRequest,
-};
+use crate::types::{BackupRun, RestorePoints, RestoreRequest, Restoring, SnapshotRequest};
 
 /// How often a restore lists the copies if they keep changing.
 const LISTINGS_MAX: usize = 3;
@@ -61,7 +60,7 @@ async fn ask(api: &Api, orders: Orders) -> (RestorePoints, Vec<ApiError>) {
             Err(failure) => failures.push(failure),
         }
     }
-    all.points.sort_by_key(|it| (it.time, it.name.clone()));
+    all.points.order_by_key(|it| (it.time, it.name.clone()));
     all.points.dedup_by(|a, b| a.name == b.name && !a.repository.is_empty());
     (all, failures)
 }
@@ -138,9 +137,9 @@ async fn volumes(
 }
 
 /// Lists snapshots and backups.
-#[utoipa::path(get, path = "/v1/volumes/{ref}/backup/points", tag = "volumes", params(("ref" = String, Path)),
-    responses((status = 200, description = "oldest first", body = RestorePoints),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/volumes/{ref}/backup/points", tag = "volumes",
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "oldest first", body = RestorePoints))))]
 pub(crate) async fn list(
     State(api): State<Api>,
     reference: Option<Path<String>>,
@@ -150,16 +149,16 @@ pub(crate) async fn list(
     let id = subject(&api, reference).await?;
     let mut all = snapshots(&api, id).await;
     add_backups(&api, id, None, &mut all).await;
-    all.points.sort_by_key(|it| it.time);
+    all.points.order_by_key(|it| it.time);
     all.warnings.append(&mut all.notices);
     Ok(answer::json(StatusCode::OK, &all))
 }
 
 /// Makes a backup now, and waits for it. The backup goes on if the client disconnects.
-#[utoipa::path(post, path = "/v1/volumes/{ref}/backup/points", tag = "volumes", request_body = BackupRun,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/volumes/{ref}/backup/points", tag = "volumes",
+    request_body = BackupRun,
     params(("ref" = String, Path)),
-    responses((status = 200, description = "one backup for each node", body = RestorePoints),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "one backup for each node", body = RestorePoints))))]
 pub(crate) async fn run(
     State(api): State<Api>,
     reference: Option<Path<String>>,
@@ -178,10 +177,10 @@ pub(crate) async fn run(
 }
 
 /// Copies the volume on each of its nodes, as of one instant.
-#[utoipa::path(post, path = "/v1/volumes/{ref}/snapshots", tag = "volumes", request_body = SnapshotRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/volumes/{ref}/snapshots", tag = "volumes",
+    request_body = SnapshotRequest,
     params(("ref" = String, Path)),
-    responses((status = 200, description = "one snapshot for each node", body = RestorePoints),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "one snapshot for each node", body = RestorePoints))))]
 pub(crate) async fn snapshot(
     State(api): State<Api>,
     reference: Path<String>,
@@ -207,10 +206,9 @@ pub(crate) async fn snapshot(
 }
 
 /// Removes a snapshot on all nodes.
-#[utoipa::path(delete, path = "/v1/volumes/{ref}/snapshots/{name}", tag = "volumes",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/volumes/{ref}/snapshots/{name}", tag = "volumes",
     params(("ref" = String, Path), ("name" = String, Path)),
-    responses((status = 200, description = "what was removed", body = RestorePoints),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "what was removed", body = RestorePoints))))]
 pub(crate) async fn remove_snapshot(
     State(api): State<Api>,
     Path((reference, name)): Path<(String, String)>,
@@ -233,10 +231,10 @@ pub(crate) async fn remove_snapshot(
 }
 
 /// Begins to replace the volume's data by a snapshot or a backup.
-#[utoipa::path(post, path = "/v1/volumes/{ref}/restore", tag = "volumes", request_body = RestoreRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/volumes/{ref}/restore", tag = "volumes",
+    request_body = RestoreRequest,
     params(("ref" = String, Path)),
-    responses((status = 200, description = "begun", body = Restoring),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "begun", body = Restoring))))]
 pub(crate) async fn restore(
     State(api): State<Api>,
     reference: Path<String>,

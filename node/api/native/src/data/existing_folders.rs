@@ -20,6 +20,7 @@ use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, RequestId, ServiceId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::{Node, Role};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::slot::Slot;
 use swarm_model::tenant::Level;
@@ -147,7 +148,7 @@ pub(crate) async fn records(api: &Api, view: &View, op: &Op) -> Records {
     let mut services: Vec<_> =
         created.iter().filter_map(|(id, _)| after.services.get(id)).collect();
     // A service with data chooses first, so that the services that share one of its folders follow it.
-    services.sort_by_key(|it| Reverse(strongest(&held, it).map(|(_, holders)| holders.content)));
+    services.order_by_key(|it| Reverse(strongest(&held, it).map(|(_, holders)| holders.content)));
     for service in services {
         let Some((path, holders)) = strongest(&held, service) else { continue };
         let shared = declared(&service.spec).find_map(|it| chosen.get(it).copied());
@@ -277,7 +278,7 @@ pub(crate) async fn survey(api: &Api, paths: Vec<String>) -> Survey {
         claims.extend(found.map(|(path, content)| (content, path, node)));
     }
     let takes_tasks = |node: &NodeId| view.nodes.get(node).is_some_and(|it| it.takes_tasks());
-    claims.sort_by_key(|(content, _, node)| Reverse((*content, takes_tasks(node))));
+    claims.order_by_key(|(content, _, node)| Reverse((*content, takes_tasks(node))));
     for (content, path, node) in claims {
         survey.held.entry(path).or_insert(Holders { content, nodes: Vec::new() }).nodes.push(node);
     }

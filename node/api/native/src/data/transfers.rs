@@ -19,7 +19,7 @@ use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params, Write};
 use crate::serving::{answer, resolve};
 use crate::state::Api;
-use crate::types::{ErrorBody, MoveRequest, MoveResponse, TransferStatus};
+use crate::types::{MoveRequest, MoveResponse, TransferStatus};
 
 /// A transfer as clients see it.
 pub(crate) fn status(view: &View, transfer: &Transfer) -> TransferStatus {
@@ -51,9 +51,8 @@ pub(crate) fn status(view: &View, transfer: &Transfer) -> TransferStatus {
 }
 
 /// Begins to move the data of a volume to another node, with all other volumes of its users.
-#[utoipa::path(post, path = "/v1/transfers/create", tag = "volumes", request_body = MoveRequest,
-    responses((status = 200, description = "the move", body = MoveResponse),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/transfers/create", tag = "volumes", request_body = MoveRequest,
+    responses((status = 200, description = "the move", body = MoveResponse))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -127,10 +126,9 @@ fn find<'a>(view: &'a View, id: &str) -> Result<&'a Transfer, ApiError> {
 }
 
 /// Shows a move or a restore. The latest 32 that have ended are kept.
-#[utoipa::path(get, path = "/v1/transfers/{ref}", tag = "volumes",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/transfers/{ref}", tag = "volumes",
     params(("ref" = String, Path, description = "the id"), ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the transfer", body = TransferStatus),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the transfer", body = TransferStatus))))]
 pub(crate) async fn inspect(
     State(api): State<Api>,
     Path(id): Path<String>,
@@ -143,10 +141,9 @@ pub(crate) async fn inspect(
 }
 
 /// Cancels a move or a restore, unless the new data are already in service.
-#[utoipa::path(delete, path = "/v1/transfers/{ref}", tag = "volumes",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/transfers/{ref}", tag = "volumes",
     params(("ref" = String, Path, description = "the id")),
-    responses((status = 200, description = "the transfer afterwards", body = TransferStatus),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the transfer afterwards", body = TransferStatus))))]
 pub(crate) async fn cancel(
     State(api): State<Api>,
     Path(id): Path<String>,

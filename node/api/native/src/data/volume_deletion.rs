@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use http::StatusCode;
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_data::{lost_data, volume_users};
@@ -20,75 +18,71 @@ use swarm_model::outcome::Rejection;
 use swarm_model::service::Service;
 use swarm_model::view::View;
 
-use super::accepted_loss;
 use crate::errors::ApiError;
-use crate::serving::request::{Params, Write};
+use crate::serving::call::Call;
+use crate::serving::request::Write;
 use crate::serving::resolve;
 use crate::state::Api;
 use crate::tasks::session;
-use crate::types::ErrorBody;
 
 /// How many times a removal is evaluated again if other users change the cluster at the same time. The limit is
 /// high because Compose removes all volumes and networks of a project at once.
 const TRIES: usize = 64;
 
 /// Deletes the data of a volume on one node. The volume stays, and a later task gets an empty directory.
-#[utoipa::path(delete, path = "/v1/volumes/{ref}/data", tag = "volumes",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/volumes/{ref}/data", tag = "volumes",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("node" = Option<String>, Query, description = "id, host name, or `self`, which is the default"),
         ("slot" = Option<u32>, Query, description = "delete only this slot's subpath `{{.Task.Index}}`"),
         ("keep" = Option<bool>, Query, description = "with `slot`: keep the files under another name")),
-    responses((status = 204, description = "deleted"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 204, description = "deleted"))))]
 pub(crate) async fn delete_data(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    write: Write,
-) -> Result<StatusCode, ApiError> {
-    let params = params.allow(&["node", "slot", "keep"])?;
-    let (slot, view) = (accepted_loss::slot(params.text("slot"))?, current(&api).await?);
-    let operation = match (slot, params.switch("keep")?.unwrap_or(false)) {
+    api: &Call,
+    reference: &str,
+    node: &str,
+    slot: Option<u32>,
+    keep: bool,
+) -> Result<(), ApiError> {
+    let write = api.write()?;
+    let view = current(api).await?;
+    let operation = match (slot, keep) {
         (Some(slot), true) => VolumeOperation::SetAside { slot },
         (None, true) => return Err(ApiError::invalid("keep needs a slot")),
         (slot, false) => VolumeOperation::Delete { slot },
     };
-    let (volume, node) = (find(&view, &reference)?, params.text("node").unwrap_or("self"));
+    let volume = find(&view, reference)?;
     let lost = lost_data::removed_holders(&view, volume.id).find(|(it, _)| it.to_string() == node);
     if let Some((node, _slots)) = lost {
         api.propose(&write, Op::SettleLoss { data: volume.id, node, slot, heir: None }).await?;
-        return Ok(StatusCode::NO_CONTENT);
+        return Ok(());
     }
     let node = resolve::node(&view, node, api.backend.node_id())?;
-    delete(&api, &view, volume, node.id, slot, operation).await
+    delete(api, &view, volume, node.id, slot, operation).await
 }
 
 /// Removes a volume from this node, as Docker does. The volume itself is only removed from the cluster if no other
 /// node stores its data or uses the volume.
-#[utoipa::path(delete, path = "/v1/volumes/{ref}/local", tag = "volumes",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/volumes/{ref}/local", tag = "volumes",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("prune" = Option<bool>, Query, description = "also refuse if a service uses the volume on other nodes")),
-    responses((status = 204, description = "this node has no data of the volume any more"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 204, description = "this node has no data of the volume any more"))))]
 pub(crate) async fn remove_local(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    write: Write,
-) -> Result<StatusCode, ApiError> {
-    let is_pruned = params.allow(&["prune"])?.switch("prune")?.unwrap_or(false);
+    api: &Call,
+    reference: &str,
+    is_pruned: bool,
+) -> Result<(), ApiError> {
+    let write = api.write()?;
     let here = api.backend.node_id();
     for _try in 0..TRIES {
-        let view = current(&api).await?;
-        let volume = find(&view, &reference)?;
+        let view = current(api).await?;
+        let volume = find(&view, reference)?;
         check_unused(&view, volume, here, is_pruned)?;
         if is_needed_elsewhere(&view, volume, here) {
             let has_data = view.volumes_on(here).any(|it| it.id == volume.id);
             return if has_data {
-                delete(&api, &view, volume, here, None, VolumeOperation::Delete { slot: None })
-                    .await
+                delete(api, &view, volume, here, None, VolumeOperation::Delete { slot: None }).await
             } else {
-                Ok(StatusCode::NO_CONTENT)
+                Ok(())
             };
         }
         // Data can appear on another node only if a service is created or changed. If that happens after the check
@@ -99,7 +93,7 @@ pub(crate) async fn remove_local(
         match api.try_propose(&write, request, Op::remove_object(Kind::Volume, volume.id)).await {
             Err(ProposeError::Rejected(Rejection::RevisionConflict { .. })) => {}
             Err(error) => return Err(api.refused(error)),
-            Ok(_applied) => return Ok(StatusCode::NO_CONTENT),
+            Ok(_applied) => return Ok(()),
         }
     }
     Err(ApiError::conflict("other users keep changing the cluster; nothing was removed: try again"))
@@ -173,7 +167,7 @@ async fn delete(
     node: NodeId,
     slot: Option<u32>,
     transfer: VolumeOperation,
-) -> Result<StatusCode, ApiError> {
+) -> Result<(), ApiError> {
     let (names, name) = (NodeNames::of(view), volume.spec.name().to_string());
     let place = names.get(node);
     if view.nodes.get(&node).is_some_and(|it| it.status.reachability == Reachability::Down) {
@@ -207,5 +201,5 @@ async fn delete(
     if ended.code != 0 {
         return Err(ApiError::conflict(format!("node {place}: {}", ended.message)));
     }
-    Ok(StatusCode::NO_CONTENT)
+    Ok(())
 }

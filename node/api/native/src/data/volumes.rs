@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Path, Request, State};
-use axum::response::Response;
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_data::{lost_data, slot_directories, volume_users};
@@ -23,12 +21,11 @@ use swarm_model::volume_apart::slot_of;
 use tokio::time::timeout;
 
 use crate::errors::ApiError;
-use crate::serving::consistency::Read;
-use crate::serving::request::Params;
+use crate::serving::call::Call;
 use crate::serving::resolve;
 use crate::state::Api;
-use crate::tasks::session::{self, Client};
-use crate::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
+use crate::tasks::session::{self, Session, Slot};
+use crate::types::{VolumeCopy, VolumeStatus, VolumeTransfer};
 
 /// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the
 /// clients' timeout.
@@ -67,22 +64,19 @@ pub(crate) fn status(view: &View, volume: &Object) -> VolumeStatus {
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
 /// follows the response.
-#[utoipa::path(post, path = "/v1/volumes/{ref}/data", tag = "volumes", request_body = VolumeCopy,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/volumes/{ref}/data", tag = "volumes", request_body = VolumeCopy,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"))))]
 pub(crate) async fn copy(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-    request: Request,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    let (client, asked): (_, VolumeCopy) = Client::asking(request, &api).await?;
+    api: &Call,
+    reference: &str,
+    asked: VolumeCopy,
+) -> Result<Session, ApiError> {
+    let read = api.read_unmarked().await?;
+    let slot = Slot::reserve(api)?;
     let view = &read.view;
-    let volume = read.found(resolve::object(view, Kind::Volume, &reference))?;
+    let volume = read.found(resolve::object(view, Kind::Volume, reference))?;
     if let ObjectSpec::Volume(spec) = &volume.spec
         && let Some(file_system) = &spec.file_system
     {
@@ -92,18 +86,18 @@ pub(crate) async fn copy(
             spec.name, file_system.device
         )));
     }
-    let node = read.found(node_of(&api, view, volume, &asked))?;
+    let node = read.found(node_of(api, view, volume, &asked))?;
     if asked.transfer == VolumeTransfer::Export {
-        await_stops(&api, node, volume).await?;
+        await_stops(api, node, volume).await?;
     }
     let (place, name) = (NodeNames::of(view).get(node), volume.spec.name().to_string());
     let transfer = match asked.transfer {
         VolumeTransfer::Export => VolumeOperation::Export,
-        VolumeTransfer::Import => import(&api, view, volume, node, &asked)?,
+        VolumeTransfer::Import => import(api, view, volume, node, &asked)?,
     };
     let ask = VolumeAsk { volume: volume.id, name, transfer };
-    let stream = session::to_node(&api, &place, Reach::Volume(ask)).await?;
-    Ok(client.forward(&api, stream, place))
+    let stream = session::to_node(api, &place, Reach::Volume(ask)).await?;
+    Ok(slot.session(api, stream, place))
 }
 
 /// The operation for an import to `node`.

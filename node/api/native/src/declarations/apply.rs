@@ -3,9 +3,6 @@
 //! `swarm_control::declare` finds the differences. This module does the work that needs the node: it resolves
 //! images, encrypts secrets, and proposes the command.
 
-use axum::extract::State;
-use axum::response::Response;
-use http::StatusCode;
 use swarm_control::declare::{Declared, Set, Step, Steps, declare};
 use swarm_gate::backend::ProposeError;
 use swarm_model::command::{Command, Op};
@@ -32,12 +29,13 @@ use crate::errors::ApiError;
 use crate::images::image_pins;
 use crate::networks::new_subnets;
 use crate::services::{self, node_ids};
-use crate::serving::answer;
+use crate::serving::call::Call;
 use crate::serving::consistency::Read;
+#[cfg(test)]
 use crate::serving::guards::IfRevision;
-use crate::serving::request::{GUARD, Json, Params, Write};
+use crate::serving::request::{Params, Write};
 use crate::state::Api;
-use crate::types::{ApplyAnswer, ApplyRequest, ErrorBody};
+use crate::types::{ApplyAnswer, ApplyRequest};
 use crate::warnings;
 
 /// Size limit of a request. A request may be larger than a command, because the command omits unchanged objects.
@@ -65,7 +63,7 @@ pub(crate) struct Complete {
 ///
 /// New objects belong to `set`. With `prune`, objects of the set that are no longer declared are removed, except
 /// volumes.
-#[utoipa::path(post, path = "/v1/apply", tag = "services", request_body = ApplyRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/apply", tag = "services", request_body = ApplyRequest,
     params(("set" = Option<String>, Query, description = "name of the set that new objects belong to"),
         ("stack" = Option<String>, Query,
             description = "name of the Compose stack that new objects belong to; an alternative to set"),
@@ -73,19 +71,15 @@ pub(crate) struct Complete {
         ("pull" = Option<bool>, Query, description = "resolve the tags of images again"),
         ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan"),
         IfRevision),
-    responses((status = 200, body = ApplyAnswer, description = "the result for each object"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, body = ApplyAnswer, description = "the result for each object"))))]
 pub(crate) async fn apply(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-    read: Read,
-    Json(request): Json<ApplyRequest, BODY_MAX>,
-) -> Result<Response, ApiError> {
-    let options = Options::of(params.allow(&["set", "stack", "prune", "pull", "dry-run", GUARD])?)?;
-    let is_dry = options.is_dry;
-    let answer = Box::pin(perform(&api, options, write, &read, request)).await?;
-    Ok(if is_dry { read.answer(&answer) } else { answer::json(StatusCode::OK, &answer) })
+    api: &Call,
+    options: Options,
+    request: ApplyRequest,
+) -> Result<ApplyAnswer, ApiError> {
+    let write = api.write()?;
+    let read = if options.is_dry { api.read().await? } else { api.read_unmarked().await? };
+    Box::pin(perform(api, options, write, &read, request)).await
 }
 
 /// Applies or plans `request`.
@@ -120,8 +114,8 @@ pub(crate) async fn perform(
 }
 
 /// The parameters of a declaration.
-#[derive(Default)]
-pub(crate) struct Options {
+#[derive(Debug, Default)]
+pub struct Options {
     pub(crate) set: Option<Set>,
     pub(crate) prune: bool,
     pub(crate) pull: bool,
@@ -129,6 +123,11 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// Only reports what would change.
+    pub fn dry_run() -> Self {
+        Self { is_dry: true, ..Self::default() }
+    }
+
     pub(crate) fn of(params: &Params) -> Result<Self, ApiError> {
         let is_asked = |key| Ok::<_, ApiError>(params.switch(key)?.unwrap_or(false));
         let name = |key: &str| {

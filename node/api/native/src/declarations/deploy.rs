@@ -6,7 +6,6 @@ use http::StatusCode;
 use serde::Serialize;
 use swarm_control::declare::Set;
 use swarm_model::name::Name;
-use utoipa::ToSchema;
 
 use super::apply::{self, Options};
 use super::pasted::{Content, FILE, FileFormat, PastedFile};
@@ -14,17 +13,19 @@ use super::{manifests, pasted_trial};
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::consistency::Read;
+#[cfg(test)]
 use crate::serving::guards::IfRevision;
 use crate::serving::request::{GUARD, Json, Params, Write};
 use crate::state::Api;
-use crate::types::{ApplyAnswer, ErrorBody};
+use crate::types::ApplyAnswer;
 
 const BODY_MAX: usize = 1 << 20;
 /// A message may quote the whole file.
 const MESSAGE_MAX: usize = 600;
 
 /// What a file does, or why it is refused.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Deployed {
     format: FileFormat,
@@ -37,7 +38,8 @@ pub(crate) struct Deployed {
 }
 
 /// A reason why a file is refused.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Mistake {
     /// Counts from 1.
@@ -46,11 +48,10 @@ pub(crate) struct Mistake {
 }
 
 /// Deploys a Compose file, Kubernetes manifests, or a file for `swarm apply`.
-#[utoipa::path(post, path = "/v1/deploy", tag = "services", request_body = PastedFile,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/deploy", tag = "services", request_body = PastedFile,
     params(("prune" = Option<bool>, Query, description = "remove what the file no longer declares"),
         ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan"), IfRevision),
-    responses((status = 200, body = Deployed, description = "the result"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, body = Deployed, description = "the result"))))]
 pub(crate) async fn deploy(
     State(api): State<Api>,
     params: Params,

@@ -26,10 +26,11 @@ use crate::cluster::migration;
 use crate::errors::{ApiError, OUTDATED};
 use crate::serving::answer;
 use crate::serving::consistency::Read;
-use crate::serving::guards::IfRevision;
 use crate::serving::request::{GUARD, Json, Params, Write};
 use crate::state::Api;
-use crate::types::{ApplyAnswer, ApplyRequest, ErrorBody, ManifestRequest};
+use crate::types::{ApplyAnswer, ApplyRequest, ManifestRequest};
+#[cfg(test)]
+use crate::{serving::guards::IfRevision, types::ErrorBody};
 
 /// How often a request is translated again because what it read has changed.
 const TRIES: usize = 8;
@@ -38,14 +39,13 @@ const NAME_BYTES_MAX: usize = 4096;
 const OBJECTS_BYTES_MAX: usize = 64 << 20;
 
 /// Applies or deletes Kubernetes objects, all or none.
-#[utoipa::path(post, path = "/v1/manifests", tag = "services", request_body = ManifestRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/manifests", tag = "services", request_body = ManifestRequest,
     params(("set" = Option<String>, Query, description = "name of the set that new objects belong to"),
         ("prune" = Option<bool>, Query, description = "remove the objects of the set that are not declared"),
         ("pull" = Option<bool>, Query, description = "resolve the tags of images again"),
         ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan"), IfRevision),
     responses((status = 200, body = ApplyAnswer, description = "the result for each object"),
-        (status = 400, body = ErrorBody, description = "the message has a line for each mistake"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+        (status = 400, body = ErrorBody, description = "the message has a line for each mistake"))))]
 pub(crate) async fn apply(
     State(api): State<Api>,
     params: Params,

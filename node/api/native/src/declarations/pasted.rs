@@ -12,7 +12,6 @@ use swarm_model::kind::Kind;
 use swarm_model::mount::MountSource;
 use swarm_model::name::Name;
 use swarm_model::view::View;
-use utoipa::ToSchema;
 
 use crate::types::{ApplyRequest, ManifestFile, ManifestRequest};
 
@@ -21,7 +20,8 @@ pub(crate) const FILE: &str = "the file";
 const MISTAKES_MAX: usize = 100;
 
 /// A file to deploy.
-#[derive(Serialize, Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct PastedFile {
     /// A Compose file, Kubernetes manifests, or a file for `swarm apply`.
@@ -35,7 +35,8 @@ pub(crate) struct PastedFile {
 }
 
 /// The language of a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum FileFormat {
     Compose,

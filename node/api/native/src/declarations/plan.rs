@@ -32,7 +32,7 @@ use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params};
 use crate::serving::resolve;
 use crate::state::Api;
-use crate::types::{ErrorBody, Forecast, PlanRequest, Planned};
+use crate::types::{Forecast, PlanRequest, Planned};
 use crate::{admission, warnings};
 
 /// Maximum number of changes in one request.
@@ -64,10 +64,9 @@ impl World for Trial {
 
 /// Shows which tasks would start, move, stop and wait if these changes were made now and nothing else happened.
 /// The revision in the response can be passed as `if-revision`.
-#[utoipa::path(post, path = "/v1/plan", tag = "services", request_body = PlanRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/plan", tag = "services", request_body = PlanRequest,
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, body = Forecast, description = "the effects of the changes"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, body = Forecast, description = "the effects of the changes"))))]
 pub(crate) async fn plan(
     State(api): State<Api>,
     params: Params,

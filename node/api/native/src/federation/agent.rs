@@ -7,14 +7,15 @@ use axum::response::Response;
 use http::StatusCode;
 use swarm_access::Need::Right;
 use swarm_access::resources::{GET, HUBS, UPDATE};
-use swarm_federation::site::{self, HubStatus};
+use swarm_federation::site;
 
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::Params;
 use crate::serving::route::{Route, get, post};
 use crate::state::Api;
-use crate::types::ErrorBody;
+#[cfg(test)]
+use swarm_federation::site::HubStatus;
 
 const HOLD_SECONDS_MAX: usize = 365 * 24 * 3600;
 
@@ -27,9 +28,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Shows the link to the hub, and the fleets on this site. It does not contact the hub.
-#[utoipa::path(get, path = "/v1/hub", tag = "sites",
-    responses((status = 200, body = HubStatus, description = "the status"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/hub", tag = "sites",
+    responses((status = 200, body = HubStatus, description = "the status"))))]
 pub(crate) async fn hub_status(
     State(api): State<Api>,
     params: Params,
@@ -39,10 +39,9 @@ pub(crate) async fn hub_status(
 }
 
 /// Stops releases and the correction of drift on this site for a while.
-#[utoipa::path(post, path = "/v1/hub/hold", tag = "sites",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/hub/hold", tag = "sites",
     params(("seconds" = u64, Query, description = "the length of the hold; 0 ends it")),
-    responses((status = 200, body = HubStatus, description = "the status"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, body = HubStatus, description = "the status"))))]
 pub(crate) async fn hold(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let seconds = params.allow(&["seconds"])?.count("seconds", 0..=HOLD_SECONDS_MAX)?;
     let seconds = seconds.ok_or_else(|| ApiError::invalid("the parameter seconds is missing"))?;
@@ -51,10 +50,9 @@ pub(crate) async fn hold(State(api): State<Api>, params: Params) -> Result<Respo
 }
 
 /// Lets a fleet take over the site's stack or set with the same name.
-#[utoipa::path(post, path = "/v1/hub/adopt", tag = "sites",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/hub/adopt", tag = "sites",
     params(("fleet" = String, Query, description = "NAME, or NAMESPACE/NAME with the hub's namespace")),
-    responses((status = 200, body = HubStatus, description = "the status"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, body = HubStatus, description = "the status"))))]
 pub(crate) async fn adopt(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let name = params.allow(&["fleet"])?.text("fleet").unwrap_or_default();
     let id = if name.contains('/') { name.to_owned() } else { format!("default/{name}") };

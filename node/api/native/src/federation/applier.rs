@@ -91,7 +91,7 @@ async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
         .map_err(fault)?
         .map_err(Permanent)?;
     let planned = declare(&api, &home, objects.clone(), true).await.map_err(fault)?;
-    let view = daemon.federation.host().view();
+    let view = daemon.backend.view();
     if let (Objects::Kubernetes(objects), Some(reviewer)) = (&mut objects, &api.reviewer) {
         reviewer.identify(&view, objects);
     }

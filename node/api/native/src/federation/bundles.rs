@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use swarm_access::Need::Right;
 use swarm_access::resources::{BUNDLES, CREATE, UPDATE};
-use swarm_federation::bundle::{self, BundleCheck, NewBundle, Receipt, ReceiptResult};
+use swarm_federation::bundle;
 use swarm_file::blocking::Blocking;
 
 use crate::errors::ApiError;
@@ -17,7 +17,8 @@ use crate::serving::archives::BodyReader;
 use crate::serving::request::Params;
 use crate::serving::route::{Route, post};
 use crate::state::Api;
-use crate::types::ErrorBody;
+#[cfg(test)]
+use swarm_federation::bundle::{BundleCheck, NewBundle, Receipt, ReceiptResult};
 
 /// A longer receipt is cut off, and therefore refused as damaged.
 const RECEIPT_BYTES_MAX: u64 = 1 << 20;
@@ -32,11 +33,10 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// On a hub: signs the index of a site's bundle, and fetches the bundle's blobs to this node.
-#[utoipa::path(post, path = "/v1/bundles/create", tag = "fleets",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/bundles/create", tag = "fleets",
     params(("site" = String, Query, description = "the name of the site"),
         ("full" = Option<bool>, Query, description = "include the blobs that the site's last receipt lists")),
-    responses((status = 200, description = "the bundle", body = NewBundle),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the bundle", body = NewBundle))))]
 pub(crate) async fn create_bundle(
     State(api): State<Api>,
     params: Params,
@@ -49,13 +49,12 @@ pub(crate) async fn create_bundle(
 }
 
 /// On a site: verifies a bundle, and stores its blobs and its target.
-#[utoipa::path(post, path = "/v1/bundles/apply", tag = "fleets",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/bundles/apply", tag = "fleets",
     params(("dry-run" = Option<bool>, Query, description = "only check the index, and list the wanted blobs")),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
         description = "the length of the index in 4 bytes (big-endian), the index, and each wanted blob after \
             the 64 digits of its digest"),
-    responses((status = 200, description = "accepted", body = BundleCheck),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "accepted", body = BundleCheck))))]
 pub(crate) async fn apply_bundle(
     State(api): State<Api>,
     params: Params,
@@ -68,9 +67,8 @@ pub(crate) async fn apply_bundle(
 }
 
 /// On a site: signs a receipt with the site's status.
-#[utoipa::path(post, path = "/v1/bundles/receipt", tag = "fleets",
-    responses((status = 200, description = "the receipt", body = Receipt),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/bundles/receipt", tag = "fleets",
+    responses((status = 200, description = "the receipt", body = Receipt))))]
 pub(crate) async fn write_receipt(
     State(api): State<Api>,
     params: Params,
@@ -80,11 +78,10 @@ pub(crate) async fn write_receipt(
 }
 
 /// On a hub: takes a site's receipt, or its request to join.
-#[utoipa::path(post, path = "/v1/bundles/receipts", tag = "fleets",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/bundles/receipts", tag = "fleets",
     params(("join" = Option<bool>, Query, description = "the file is a request to join")),
     request_body(content = Vec<u8>, description = "the file", content_type = "application/octet-stream"),
-    responses((status = 200, description = "accepted", body = ReceiptResult),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "accepted", body = ReceiptResult))))]
 pub(crate) async fn read_receipt(
     State(api): State<Api>,
     params: Params,

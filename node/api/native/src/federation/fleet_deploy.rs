@@ -22,7 +22,7 @@ use crate::serving::answer;
 use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params};
 use crate::state::Api;
-use crate::types::{DraftRequest, ErrorBody, FleetChange, FleetDraft, FleetRequest, SiteGroup};
+use crate::types::{DraftRequest, FleetChange, FleetDraft, FleetRequest, SiteGroup};
 
 /// How often a change is decided again after another one came first.
 pub(super) const ATTEMPTS: usize = 8;
@@ -30,10 +30,9 @@ pub(super) const TEXT_BYTES_MAX: usize = 1024;
 const SPEC_BYTES_MAX: usize = 16 << 10;
 
 /// Returns what a client needs to collect and sign the files of a release. Changes nothing.
-#[utoipa::path(post, path = "/v1/fleets/{ref}/draft", tag = "fleets", request_body = DraftRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/fleets/{ref}/draft", tag = "fleets", request_body = DraftRequest,
     params(("ref" = String, Path)),
-    responses((status = 200, description = "the current state", body = FleetDraft),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = FleetDraft))))]
 pub(crate) async fn draft(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -52,12 +51,11 @@ pub(crate) async fn draft(
 }
 
 /// Creates a fleet, or gives it a new release. A request that equals the newest release changes nothing.
-#[utoipa::path(post, path = "/v1/fleets/{ref}", tag = "fleets", request_body = FleetRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/fleets/{ref}", tag = "fleets", request_body = FleetRequest,
     params(("ref" = String, Path),
         ("version" = Option<u64>, Query, description = "the version that the fleet must have; 0 for a new one"),
         ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan")),
-    responses((status = 200, description = "done", body = FleetChange),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = FleetChange))))]
 pub(crate) async fn deploy(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -275,7 +273,7 @@ impl Deploy<'_> {
         let digest = same.clone().unwrap_or_else(|| format!("{:032x}", api.backend.draw_id()));
         let (mut sealed, plain) = (Data::default(), self.content.encode());
         if same.is_none() && !self.is_dry {
-            sealed = fed.host().seal(&Release::content_key(id, &digest), plain).await?;
+            sealed = fed.seal(&Release::content_key(id, &digest), plain).await?;
         }
         let mut change = self.decide(&hub, digest, sealed)?;
         if !change.edits.is_empty()

@@ -22,7 +22,10 @@ use crate::serving::consistency::Read;
 use crate::serving::request::Params;
 use crate::serving::route::{Route, delete, get, post};
 use crate::state::Api;
-use crate::types::{ErrorBody, FleetChange, FleetEntry, FleetRendering, FleetRequest};
+use crate::types::{FleetChange, FleetRendering, FleetRequest};
+
+#[cfg(test)]
+use crate::types::FleetEntry;
 
 type Answer = Result<Response, ApiError>;
 type Decide<'a> =
@@ -45,10 +48,9 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists the fleets, without their sites.
-#[utoipa::path(get, path = "/v1/fleets", tag = "fleets",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/fleets", tag = "fleets",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the current state", body = Vec<FleetEntry>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = Vec<FleetEntry>))))]
 pub(crate) async fn list(State(api): State<Api>, params: Params, read: Read) -> Answer {
     params.allow(&["stale"])?;
     let (mut all, only) = (hub::fleets(&api.federation), api.backend.selection().namespace());
@@ -63,12 +65,11 @@ pub(crate) async fn list(State(api): State<Api>, params: Params, read: Read) -> 
 }
 
 /// Shows a fleet and its rollout.
-#[utoipa::path(get, path = "/v1/fleets/{ref}", tag = "fleets",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/fleets/{ref}", tag = "fleets",
     params(("ref" = String, Path),
         ("stale" = Option<bool>, Query),
         ("sites" = Option<bool>, Query, description = "false leaves out the sites")),
-    responses((status = 200, description = "the current state", body = FleetEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = FleetEntry))))]
 pub(crate) async fn inspect(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -107,12 +108,11 @@ fn site_of(params: &Params) -> Result<Option<Name>, ApiError> {
 }
 
 /// Returns the request that would deploy a release again. It needs the right to read secrets.
-#[utoipa::path(get, path = "/v1/fleets/{ref}/content", tag = "fleets",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/fleets/{ref}/content", tag = "fleets",
     params(("ref" = String, Path),
         ("stale" = Option<bool>, Query),
         ("release" = Option<u64>, Query, description = "by default the newest")),
-    responses((status = 200, description = "the current state", body = FleetRequest),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = FleetRequest))))]
 pub(crate) async fn content(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -130,13 +130,12 @@ pub(crate) async fn content(
 }
 
 /// Shows the objects that a site makes of a release. It needs the right to read secrets.
-#[utoipa::path(get, path = "/v1/fleets/{ref}/render", tag = "fleets",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/fleets/{ref}/render", tag = "fleets",
     params(("ref" = String, Path),
         ("stale" = Option<bool>, Query),
         ("release" = Option<u64>, Query, description = "by default the newest"),
         ("site" = String, Query)),
-    responses((status = 200, description = "the current state", body = FleetRendering),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = FleetRendering))))]
 pub(crate) async fn render(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -179,10 +178,9 @@ fn confirmed(change: ops::Change, sites: Option<usize>) -> Result<ops::Change, s
 }
 
 /// Lets no more sites start the newest release.
-#[utoipa::path(post, path = "/v1/fleets/{ref}/pause", tag = "fleets",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/fleets/{ref}/pause", tag = "fleets",
     params(("ref" = String, Path)),
-    responses((status = 200, description = "done", body = FleetChange),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = FleetChange))))]
 pub(crate) async fn pause(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -193,11 +191,10 @@ pub(crate) async fn pause(
 }
 
 /// Continues a rollout after a pause, a halt, or a restore of the hub.
-#[utoipa::path(post, path = "/v1/fleets/{ref}/resume", tag = "fleets",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/fleets/{ref}/resume", tag = "fleets",
     params(("ref" = String, Path),
         ("confirm" = Option<usize>, Query, description = "the number of sites that lose the fleet")),
-    responses((status = 200, description = "done", body = FleetChange),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = FleetChange))))]
 pub(crate) async fn resume(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -212,13 +209,12 @@ pub(crate) async fn resume(
 }
 
 /// Rolls out an earlier release under a new number.
-#[utoipa::path(post, path = "/v1/fleets/{ref}/rollback", tag = "fleets",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/fleets/{ref}/rollback", tag = "fleets",
     params(("ref" = String, Path),
         ("confirm" = Option<usize>, Query, description = "the number of sites that lose the fleet"),
         ("now" = Option<bool>, Query, description = "ignore the window and the soak"),
         ("to" = Option<u64>, Query, description = "by default the previous release")),
-    responses((status = 200, description = "done", body = FleetChange),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = FleetChange))))]
 pub(crate) async fn rollback(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -270,12 +266,11 @@ async fn check_rollback(
 }
 
 /// Removes a fleet from its sites, in its waves. Volumes stay.
-#[utoipa::path(delete, path = "/v1/fleets/{ref}", tag = "fleets",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/fleets/{ref}", tag = "fleets",
     params(("ref" = String, Path),
         ("signature" = Option<String>, Query, description = "for sites that require a key"),
         ("site" = Option<String>, Query, description = "only sign this site's pending removal")),
-    responses((status = 200, description = "done", body = FleetChange),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = FleetChange))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(name): Path<String>,

@@ -7,9 +7,8 @@ use http::StatusCode;
 use swarm_access::Need::Right;
 use swarm_access::resources::{CREATE, DELETE, HUBS, LIST, SITE_TOKENS, SITES, UPDATE};
 use swarm_federation::link::membership::{self, HubChange, HubJoined, Joining};
-use swarm_federation::link::sites::{self, SiteApproval, SiteChange, SiteChanged};
-use swarm_federation::link::tokens::{self, NewSiteToken, SiteTokenEntry, SiteTokenRequest};
-use swarm_federation::site::stranded;
+use swarm_federation::link::sites::{self, SiteApproval, SiteChange};
+use swarm_federation::link::tokens::{self, SiteTokenRequest};
 use swarm_model::fnv;
 use swarm_model::name::Name;
 
@@ -18,7 +17,11 @@ use crate::serving::answer;
 use crate::serving::request::{Json, Params, Write};
 use crate::serving::route::{Route, delete, get, post};
 use crate::state::Api;
-use crate::types::{ErrorBody, Written};
+use crate::types::Written;
+#[cfg(test)]
+use swarm_federation::link::sites::SiteChanged;
+#[cfg(test)]
+use swarm_federation::link::tokens::{NewSiteToken, SiteTokenEntry};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -35,9 +38,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists the site tokens that are still valid, without their secrets.
-#[utoipa::path(get, path = "/v1/site-tokens", tag = "sites",
-    responses((status = 200, description = "the tokens", body = [SiteTokenEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/site-tokens", tag = "sites",
+    responses((status = 200, description = "the tokens", body = [SiteTokenEntry]))))]
 pub(crate) async fn list_site_tokens(
     State(api): State<Api>,
     params: Params,
@@ -48,9 +50,9 @@ pub(crate) async fn list_site_tokens(
 }
 
 /// Creates a site token. The first one makes this cluster a hub.
-#[utoipa::path(post, path = "/v1/site-tokens/create", tag = "sites", request_body = SiteTokenRequest,
-    responses((status = 201, description = "created", body = NewSiteToken),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/site-tokens/create", tag = "sites",
+    request_body = SiteTokenRequest,
+    responses((status = 201, description = "created", body = NewSiteToken))))]
 pub(crate) async fn create_site_token(
     State(api): State<Api>,
     params: Params,
@@ -66,10 +68,9 @@ pub(crate) async fn create_site_token(
 }
 
 /// Revokes a site token. The sites that have joined with it stay.
-#[utoipa::path(delete, path = "/v1/site-tokens/{ref}", tag = "sites",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/site-tokens/{ref}", tag = "sites",
     params(("ref" = String, Path)),
-    responses((status = 200, description = "revoked", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "revoked", body = Written))))]
 pub(crate) async fn revoke_site_token(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -81,10 +82,9 @@ pub(crate) async fn revoke_site_token(
 }
 
 /// Approves a site, or picks one copy of a cloned site.
-#[utoipa::path(post, path = "/v1/sites/{ref}/approve", tag = "sites", request_body = SiteApproval,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/sites/{ref}/approve", tag = "sites", request_body = SiteApproval,
     params(("ref" = String, Path)),
-    responses((status = 200, description = "approved", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "approved", body = Written))))]
 pub(crate) async fn approve_site(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -97,10 +97,9 @@ pub(crate) async fn approve_site(
 }
 
 /// Changes the labels of a site, or the limits of its downloads.
-#[utoipa::path(post, path = "/v1/sites/{ref}/update", tag = "sites", request_body = SiteChange,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/sites/{ref}/update", tag = "sites", request_body = SiteChange,
     params(("ref" = String, Path)),
-    responses((status = 200, description = "changed", body = SiteChanged),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "changed", body = SiteChanged))))]
 pub(crate) async fn update_site(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -116,10 +115,9 @@ pub(crate) async fn update_site(
 }
 
 /// Removes a site from this hub. Its services keep running.
-#[utoipa::path(delete, path = "/v1/sites/{ref}", tag = "sites",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/sites/{ref}", tag = "sites",
     params(("ref" = String, Path)),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "removed", body = Written))))]
 pub(crate) async fn remove_site(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -131,9 +129,8 @@ pub(crate) async fn remove_site(
 }
 
 /// Makes this cluster a site of a hub.
-#[utoipa::path(post, path = "/v1/hub/join", tag = "sites", request_body = Joining,
-    responses((status = 200, description = "joined", body = HubJoined),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/hub/join", tag = "sites", request_body = Joining,
+    responses((status = 200, description = "joined", body = HubJoined))))]
 pub(crate) async fn join_hub(
     State(api): State<Api>,
     params: Params,
@@ -142,14 +139,13 @@ pub(crate) async fn join_hub(
     params.allow(&[])?;
     may_delegate(&api)?;
     let joined = membership::join(&api.federation, &request).boxed().await?;
-    let warnings = stranded(&api.federation.host().view());
+    let warnings = api.federation.stranded();
     Ok(answer::json(StatusCode::OK, &HubJoined { warnings, ..joined }))
 }
 
 /// Changes what the hub may do on this site, or where the site dials.
-#[utoipa::path(post, path = "/v1/hub/update", tag = "sites", request_body = HubChange,
-    responses((status = 200, description = "changed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/hub/update", tag = "sites", request_body = HubChange,
+    responses((status = 200, description = "changed", body = Written))))]
 pub(crate) async fn update_hub(
     State(api): State<Api>,
     params: Params,
@@ -158,13 +154,12 @@ pub(crate) async fn update_hub(
     params.allow(&[])?;
     may_delegate(&api)?;
     let name = membership::update(&api.federation, &request).boxed().await?;
-    Ok(with_warnings(&api, name.to_string(), stranded(&api.federation.host().view())))
+    Ok(with_warnings(&api, name.to_string(), api.federation.stranded()))
 }
 
 /// Leaves the hub. All services keep running.
-#[utoipa::path(delete, path = "/v1/hub", tag = "sites",
-    responses((status = 200, description = "left", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/hub", tag = "sites",
+    responses((status = 200, description = "left", body = Written))))]
 pub(crate) async fn leave_hub(
     State(api): State<Api>,
     params: Params,
@@ -191,6 +186,6 @@ fn written(api: &Api, id: String) -> Response {
 }
 
 fn with_warnings(api: &Api, id: String, warnings: Vec<String>) -> Response {
-    let revision = api.federation.host().view().revision;
+    let revision = api.backend.view().revision;
     answer::json(StatusCode::OK, &Written { id, version: revision.into(), revision, warnings })
 }

@@ -13,7 +13,8 @@ use crate::serving::consistency::Read;
 use crate::serving::request::Params;
 use crate::serving::route::{Route, get};
 use crate::state::Api;
-use crate::types::{ErrorBody, SiteEntry};
+#[cfg(test)]
+use crate::types::SiteEntry;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -23,10 +24,9 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists the sites. The list is empty if this cluster is not a hub.
-#[utoipa::path(get, path = "/v1/sites", tag = "sites",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/sites", tag = "sites",
     params(("stale" = Option<bool>, Query), ("sites" = Option<String>, Query, description = "a selector")),
-    responses((status = 200, description = "the current state", body = Vec<SiteEntry>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = Vec<SiteEntry>))))]
 pub(crate) async fn list(
     State(api): State<Api>,
     params: Params,
@@ -47,10 +47,9 @@ pub(crate) async fn list(
 }
 
 /// Shows a site, with the fleets that the caller may read.
-#[utoipa::path(get, path = "/v1/sites/{ref}", tag = "sites",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/sites/{ref}", tag = "sites",
     params(("ref" = String, Path), ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the current state", body = SiteEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = SiteEntry))))]
 pub(crate) async fn inspect(
     State(api): State<Api>,
     Path(name): Path<String>,

@@ -1,8 +1,6 @@
 //! `/v1/images/build`: builds an image on the node that serves the request.
 
 use axum::body::Body;
-use axum::extract::State;
-use axum::response::Response;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_build::{Caller, Error, Event, Supply};
@@ -15,32 +13,24 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::image_names::images;
 use crate::errors::ApiError;
-use crate::serving::answer;
+use crate::serving::answer::Lines;
 use crate::serving::archives::BodyReader;
-use crate::serving::request::Params;
-use crate::state::Api;
-use crate::types::ErrorBody;
+use crate::serving::call::Call;
 
 /// Maximum number of progress lines that are queued for a client. While the queue is full, the build waits.
 const LINES: usize = 256;
 
 /// Builds an image from a Dockerfile. The build ends when the client disconnects.
-#[utoipa::path(post, path = "/v1/images/build", tag = "images",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/build", tag = "images",
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
         description = "one line of JSON with the options (Tags, File, Text, Target, Args, Labels, Platform, \
             NoCache, Pull, NoNetwork, Hosts, Secrets, Contexts, CacheFrom, OnlyCacheFrom, Squash), then the \
             context as a plain or compressed tar archive"),
     responses((status = 200, description = "progress; the last line is the image, or an error",
-            body = Event, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn build(
-    State(api): State<Api>,
-    params: Params,
-    body: Body,
-) -> Result<Response, ApiError> {
-    let mut body = BodyReader::new(body, &api.tasks);
-    params.allow(&[])?;
-    let images = images(&api)?;
+            body = Event, content_type = "application/x-ndjson"))))]
+pub(crate) async fn build(api: &Call, context: Body) -> Result<Lines<Event>, ApiError> {
+    let mut body = BodyReader::new(context, &api.tasks);
+    let images = images(api)?;
     images.builder().recover().await;
     let _permit = images.transfer_permit().await;
     let own = images.clone();
@@ -64,7 +54,7 @@ pub(crate) async fn build(
         let built = ended.await.map_err(|_panic| ApiError::internal("the build has crashed"))?;
         built.map(|digest| Event::Done(digest.to_string())).map_err(failed)
     };
-    Ok(answer::lines(progress.chain(stream::once(last)), &api.ending))
+    Ok(api.lines(progress.chain(stream::once(last))))
 }
 
 fn failed(error: Error) -> ApiError {

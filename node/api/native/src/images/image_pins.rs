@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
-use axum::response::Response;
 use futures::future::join_all;
-use http::StatusCode;
 use swarm_distribution::pull_policy::pull_policy_of;
 use swarm_distribution::{NodeImages, Running, not_provided};
 use swarm_images::{Credentials, Digest, Error, Login, Reference};
@@ -24,10 +21,9 @@ use super::image_names::{failed, images};
 use super::image_transfers::pull_settings;
 use super::registry_access::Access;
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::request::{Json, Params};
+use crate::serving::call::Call;
 use crate::state::Api;
-use crate::types::{ErrorBody, ImageName, ImageRequest};
+use crate::types::{ImageName, ImageRequest};
 
 /// Time limit for resolving a name. The limit must stay below 20 s, because the CLI reports after 20 s that the
 /// node does not respond.
@@ -225,17 +221,11 @@ async fn pin_one(
 }
 
 /// Looks up the digest that a new service would get for an image's name. Pulls no layer.
-#[utoipa::path(post, path = "/v1/images/resolve", tag = "images", request_body = ImageRequest,
-    responses((status = 200, description = "the image", body = ImageName),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn look_up(
-    State(api): State<Api>,
-    params: Params,
-    Json(wanted): Json<ImageRequest>,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/resolve", tag = "images", request_body = ImageRequest,
+    responses((status = 200, description = "the image", body = ImageName))))]
+pub(crate) async fn look_up(api: &Call, wanted: ImageRequest) -> Result<ImageName, ApiError> {
     let name: Reference = wanted.name.parse().map_err(failed)?;
-    let (images, access) = (images(&api)?, Access::of(&api));
+    let (images, access) = (images(api)?, Access::of(api));
     let resolve = async {
         let how = pull_settings(&images, access, wanted, &name).await;
         images.resolve(&name, &how, None).await
@@ -243,7 +233,7 @@ pub(crate) async fn look_up(
     let resolved = timeout(PATIENCE, Box::pin(resolve)).await.unwrap_or(Err(silent(&name)));
     let (digest, warning) = resolved.map_err(|error| access.failed(&name, error))?;
     let image = ImageName { name: Some(name.familiar()), id: digest.to_string(), warning };
-    Ok(answer::json(StatusCode::OK, &image))
+    Ok(image)
 }
 
 /// The response to a failed lookup of `name`. `at_hand` is an image that could run without the registry.

@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::Body;
-use axum::extract::State;
-use axum::response::Response;
 use futures::{FutureExt as _, stream};
-use http::{HeaderValue, StatusCode, header};
 use swarm_distribution::NodeImages;
 use swarm_images::{
     Credentials, Digest, ImageConfig, Login, Progress, Pull, Push, Reference, Report,
@@ -18,11 +15,11 @@ use super::image_names::{failed, images, named, with_images};
 use super::registries::credentials;
 use super::registry_access::Access;
 use crate::errors::ApiError;
-use crate::serving::answer;
+use crate::serving::answer::Lines;
 use crate::serving::archives::{BodyReader, written};
-use crate::serving::request::{Json, Params};
-use crate::state::Api;
-use crate::types::{ErrorBody, ImageLine, ImageName, ImageProgress, ImageRequest};
+use crate::serving::call::Call;
+use crate::serving::request::Params;
+use crate::types::{ImageLine, ImageName, ImageProgress, ImageRequest};
 
 /// Maximum number of progress lines that are queued for a client. While the queue is full, progress is not
 /// reported.
@@ -35,22 +32,20 @@ fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
 /// Pulls an image to this node, from its registry or from other nodes that have it.
 ///
 /// The pull is cancelled when the client disconnects; the next pull reuses the downloaded parts.
-#[utoipa::path(post, path = "/v1/images/pull", tag = "images", request_body = ImageRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/pull", tag = "images", request_body = ImageRequest,
     params(("fresh" = Option<bool>, Query,
         description = "if the registry does not provide the image, fail instead of using \
             an image that was loaded on this node")),
     responses((status = 200, description = "progress; the last line is the image, or an error",
-            body = ImageLine, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = ImageLine, content_type = "application/x-ndjson"))))]
 pub(crate) async fn pull(
-    State(api): State<Api>,
-    params: Params,
-    Json(wanted): Json<ImageRequest>,
-) -> Result<Response, ApiError> {
-    let is_fresh = params.allow(&["fresh"])?.switch("fresh")?.unwrap_or(false);
-    let access = Access::of(&api);
-    let (images, name) = (images(&api)?, parse(&wanted.name)?);
-    Ok(with_progress(&api, move |report| async move {
+    api: &Call,
+    is_fresh: bool,
+    wanted: ImageRequest,
+) -> Result<Lines<ImageLine>, ApiError> {
+    let access = Access::of(api);
+    let (images, name) = (images(api)?, parse(&wanted.name)?);
+    Ok(with_progress(api, move |report| async move {
         let _permit = images.transfer_permit().await;
         let how = pull_settings(&images, access, wanted, &name).await;
         let how = Pull { progress: Some(report), ..how };
@@ -61,18 +56,12 @@ pub(crate) async fn pull(
 }
 
 /// Pushes an image from this node to the registry that the image's name specifies.
-#[utoipa::path(post, path = "/v1/images/push", tag = "images", request_body = ImageRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/push", tag = "images", request_body = ImageRequest,
     responses((status = 200, description = "progress; the last line is the image, or an error",
-            body = ImageLine, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn push(
-    State(api): State<Api>,
-    params: Params,
-    Json(wanted): Json<ImageRequest>,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
-    let (images, name) = (images(&api)?, parse(&wanted.name)?);
-    Ok(with_progress(&api, |report| async move {
+            body = ImageLine, content_type = "application/x-ndjson"))))]
+pub(crate) async fn push(api: &Call, wanted: ImageRequest) -> Result<Lines<ImageLine>, ApiError> {
+    let (images, name) = (images(api)?, parse(&wanted.name)?);
+    Ok(with_progress(api, |report| async move {
         let _permit = images.transfer_permit().await;
         let login = match own_login(wanted, &name) {
             Some(login) => Login::Given(login),
@@ -110,7 +99,7 @@ fn parse(name: &str) -> Result<Reference, ApiError> {
 }
 
 /// Runs `work` while the client is connected, and sends the client the progress and the result.
-fn with_progress<F>(api: &Api, work: impl FnOnce(Report) -> F) -> Response
+fn with_progress<F>(api: &Call, work: impl FnOnce(Report) -> F) -> Lines<ImageLine>
 where
     F: Future<Output = Result<ImageName, ApiError>> + Send + 'static,
 {
@@ -128,7 +117,7 @@ where
     });
     let lines =
         stream::unfold(progress, |mut progress| async { Some((progress.recv().await?, progress)) });
-    answer::lines(lines, &api.ending)
+    api.lines(lines)
 }
 
 /// Returns a callback that sends the progress of each part of the image, such as a layer, to `lines`, at most once
@@ -147,63 +136,51 @@ fn report(lines: mpsc::Sender<Result<ImageLine, ApiError>>) -> Report {
 }
 
 /// Loads the images of an archive, as written by `docker save` or by image builders.
-#[utoipa::path(post, path = "/v1/images/load", tag = "images",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/load", tag = "images",
     request_body(content = Vec<u8>, description = "the archive, which may be compressed",
         content_type = "application/x-tar"),
-    responses((status = 200, description = "the images", body = [ImageName]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn load(
-    State(api): State<Api>,
-    params: Params,
-    archive: Body,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
-    let _permit = images(&api)?.transfer_permit().await;
+    responses((status = 200, description = "the images", body = [ImageName]))))]
+pub(crate) async fn load(api: &Call, archive: Body) -> Result<Vec<ImageName>, ApiError> {
+    let _permit = images(api)?.transfer_permit().await;
     let archive = BodyReader::new(archive, &api.tasks);
-    let loaded = with_images(&api, move |images| images.load(archive).map_err(failed)).await?;
+    let loaded = with_images(api, move |images| images.load(archive).map_err(failed)).await?;
     let loaded = loaded.iter().map(|loaded| image(loaded.name.as_ref(), loaded.digest));
-    Ok(answer::json(StatusCode::OK, &loaded.collect::<Vec<_>>()))
+    Ok(loaded.collect::<Vec<_>>())
 }
 
 /// Creates an image from an archive of files in the format of `docker export`.
-#[utoipa::path(post, path = "/v1/images/import", tag = "images",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/import", tag = "images",
     params(("name" = String, Query, description = "the name of the image"),
         ("config" = Option<String>, Query, description = "its `Config` as JSON: `Cmd`, `Env` and so on"),
         ("dated" = Option<bool>, Query, description = "give the image the current date, and thus a new id")),
     request_body(content = Vec<u8>, description = "the archive, which may be compressed",
         content_type = "application/x-tar"),
-    responses((status = 200, description = "the image", body = ImageName),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the image", body = ImageName))))]
 pub(crate) async fn import(
-    State(api): State<Api>,
-    params: Params,
+    api: &Call,
+    name: &str,
+    config: ImageConfig,
+    is_dated: bool,
     archive: Body,
-) -> Result<Response, ApiError> {
-    let name = params.allow(&["config", "dated", "name"])?.text("name");
-    let missing =
-        || ApiError::invalid("the parameter `name` is missing: give the name of an image");
-    let name = parse(name.ok_or_else(missing)?)?;
-    let config = serde_json::from_str::<ImageConfig>(params.text("config").unwrap_or("{}"));
-    let config = config.map_err(|error| ApiError::invalid(format!("parameter config: {error}")))?;
-    let created = params.switch("dated")?.unwrap_or(false).then(|| api.backend.now().to_string());
-    let _permit = images(&api)?.transfer_permit().await;
+) -> Result<ImageName, ApiError> {
+    let name = parse(name)?;
+    let created = is_dated.then(|| api.backend.now().to_string());
+    let _permit = images(api)?.transfer_permit().await;
     let archive = BodyReader::new(archive, &api.tasks);
     let import = move |images: &swarm_images::Images| {
         let digest = images.import_at(archive, &name, config, created).map_err(failed)?;
         Ok(image(Some(&name), digest))
     };
-    Ok(answer::json(StatusCode::OK, &with_images(&api, import).await?))
+    with_images(api, import).await
 }
 
 /// Returns images of this node as an archive, which `load` and Docker can read.
-#[utoipa::path(get, path = "/v1/images/save", tag = "images",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/images/save", tag = "images",
     params(("name" = Vec<String>, Query,
         description = "name, id, or unique prefix of the id; may be repeated")),
     responses((status = 200, description = "the archive", body = Vec<u8>,
-            content_type = "application/x-tar"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn save(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let names = params.allow(&["name"])?.texts("name");
+            content_type = "application/x-tar"))))]
+pub(crate) async fn save(api: &Call, names: Vec<&str>) -> Result<Body, ApiError> {
     let names: Vec<_> = names.into_iter().map(str::to_owned).collect();
     if names.is_empty() {
         return Err(ApiError::invalid(
@@ -213,16 +190,18 @@ pub(crate) async fn save(State(api): State<Api>, params: Params) -> Result<Respo
     let find = move |images: &swarm_images::Images| {
         names.iter().map(|name| named(images, name)).collect::<Result<Vec<_>, _>>()
     };
-    let names = with_images(&api, find).await?;
-    let permit = images(&api)?.transfer_permit().await;
-    let images = images(&api)?.here().clone();
+    let names = with_images(api, find).await?;
+    let permit = images(api)?.transfer_permit().await;
+    let images = images(api)?.here().clone();
     let archive = written(&api.tasks, move |to| {
         let _permit = permit;
         images.save(&names, to).map_err(Box::new)
     });
-    let archive = archive.await.map_err(|error| failed(*error))?;
-    let mut response = Response::new(archive);
-    let kind = HeaderValue::from_static("application/x-tar");
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
-    Ok(response)
+    archive.await.map_err(|error| failed(*error))
+}
+
+/// The parameter `config` of an import.
+pub(crate) fn config(params: &Params) -> Result<ImageConfig, ApiError> {
+    let config = serde_json::from_str(params.text("config").unwrap_or("{}"));
+    config.map_err(|error| ApiError::invalid(format!("parameter config: {error}")))
 }

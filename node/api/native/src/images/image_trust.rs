@@ -10,6 +10,7 @@ use swarm_images::{Distrust, Login, Reference, image_pattern, keys_for};
 use swarm_model::command::Op;
 use swarm_model::feature::Feature;
 use swarm_model::namespace::Namespace;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::tenant::{Level, NamespaceSpec, TRUST_RULES_MAX, TrustRule, TrustRules};
 use swarm_signature::PublicKey;
 use tokio::sync::Semaphore;
@@ -54,7 +55,7 @@ async fn refused(pass: &Pass, uses: BTreeSet<ImageUse>) -> BTreeMap<ImageUse, Di
     uses.iter()
         .zip(verdicts)
         .filter_map(|(it, verdict)| Some((it.clone(), verdict.err()?)))
-        .collect()
+        .into_map()
 }
 
 /// The image of a pod may have no digest yet. Its node then decides alone.

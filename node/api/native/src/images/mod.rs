@@ -14,20 +14,16 @@ pub(crate) mod registry_access;
 
 use std::time::{Duration, SystemTime};
 
-use axum::extract::State;
-use axum::response::Response;
-use http::StatusCode;
 use swarm_images::{Details, Digest, Error, Reference, Removed, Summary};
 use swarm_model::units::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use self::image_names::{failed, named, with_images};
 use crate::errors::ApiError;
-use crate::serving::answer;
+use crate::serving::call::Call;
 use crate::serving::filters::Filters;
-use crate::serving::request::{Json, Params};
-use crate::state::Api;
-use crate::types::{ErrorBody, ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
+use crate::serving::request::Params;
+use crate::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
 
 /// Filters of the list.
 const FILTERS: &[&str] = &["dangling", "id", "reference"];
@@ -94,101 +90,88 @@ fn shown(mut image: ImageEntry, filters: &Filters) -> Option<ImageEntry> {
 }
 
 /// Lists the images of this node.
-#[utoipa::path(get, path = "/v1/images", tag = "images",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/images", tag = "images",
     params(("filters" = Option<String>, Query, description = "keys: dangling, id, reference")),
-    responses((status = 200, description = "by id", body = [ImageEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let filters = params.allow(&["filters"])?.text("filters");
+    responses((status = 200, description = "by id", body = [ImageEntry]))))]
+pub(super) async fn list(api: &Call, filters: Option<&str>) -> Result<Vec<ImageEntry>, ApiError> {
     let filters = Filters::parse(filters, FILTERS)?;
     filters.only("dangling", &["true", "false"])?;
-    let images = with_images(&api, |images| Ok(images.list())).await?;
+    let images = with_images(api, |images| Ok(images.list())).await?;
     let images = images.into_iter().filter_map(|image| shown(entry(image), &filters));
-    Ok(answer::json(StatusCode::OK, &images.collect::<Vec<_>>()))
+    Ok(images.collect::<Vec<_>>())
 }
 
 /// Shows one image.
-#[utoipa::path(get, path = "/v1/images/inspect", tag = "images",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/images/inspect", tag = "images",
     params(("name" = String, Query, description = "name, id, or unique prefix of the id")),
-    responses((status = 200, description = "the image", body = ImageDetails),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn inspect(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let name = one_name(&params)?;
+    responses((status = 200, description = "the image", body = ImageDetails))))]
+pub(super) async fn inspect(api: &Call, name: &str) -> Result<ImageDetails, ApiError> {
+    let name = name.to_owned();
     let inspect =
         move |images: &swarm_images::Images| images.inspect(&named(images, &name)?).map_err(failed);
     let Details { summary, config, layers, parent, author, comment } =
-        with_images(&api, inspect).await?;
+        with_images(api, inspect).await?;
     let layers = layers.iter().map(Digest::to_string).collect();
     let details = ImageDetails { image: entry(summary), config, layers, parent, author, comment };
-    Ok(answer::json(StatusCode::OK, &details))
+    Ok(details)
 }
 
 /// Lists the steps that built an image.
-#[utoipa::path(get, path = "/v1/images/history", tag = "images",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/images/history", tag = "images",
     params(("name" = String, Query, description = "name, id, or unique prefix of the id")),
-    responses((status = 200, description = "the oldest step first", body = [ImageStep]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn history(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let name = one_name(&params)?;
+    responses((status = 200, description = "the oldest step first", body = [ImageStep]))))]
+pub(super) async fn history(api: &Call, name: &str) -> Result<Vec<ImageStep>, ApiError> {
+    let name = name.to_owned();
     let read =
         move |images: &swarm_images::Images| images.history(&named(images, &name)?).map_err(failed);
-    let steps = with_images(&api, read).await?.into_iter().map(|step| ImageStep {
+    let steps = with_images(api, read).await?.into_iter().map(|step| ImageStep {
         created_at: step.created.and_then(|at| Timestamp::parse_rfc3339(&at).ok()),
         created_by: step.created_by,
         comment: step.comment,
         size: step.size,
     });
-    Ok(answer::json(StatusCode::OK, &steps.collect::<Vec<_>>()))
+    Ok(steps.collect::<Vec<_>>())
 }
 
 /// The required parameter `name` of a route.
-pub(super) fn one_name(params: &Params) -> Result<String, ApiError> {
-    let name = params.allow(&["name"])?.text("name");
-    name.map(str::to_owned).ok_or_else(|| {
+pub(super) fn one_name(params: &Params) -> Result<&str, ApiError> {
+    params.text("name").ok_or_else(|| {
         ApiError::invalid("the parameter `name` is missing: give the name of an image")
     })
 }
 
 /// Adds a name to an image of this node.
-#[utoipa::path(post, path = "/v1/images/tag", tag = "images", request_body = TagRequest,
-    responses((status = 200, description = "the image", body = ImageEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn tag(
-    State(api): State<Api>,
-    params: Params,
-    Json(wanted): Json<TagRequest>,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/tag", tag = "images", request_body = TagRequest,
+    responses((status = 200, description = "the image", body = ImageEntry))))]
+pub(super) async fn tag(api: &Call, wanted: TagRequest) -> Result<ImageEntry, ApiError> {
     let name: Reference = wanted.name.parse().map_err(failed)?;
     let tag = move |images: &swarm_images::Images| {
         images.tag(&named(images, &wanted.source)?, &name).map_err(failed)?;
         images.inspect(&name).map_err(failed)
     };
-    let tagged = with_images(&api, tag).await?;
-    Ok(answer::json(StatusCode::OK, &entry(tagged.summary)))
+    let tagged = with_images(api, tag).await?;
+    Ok(entry(tagged.summary))
 }
 
-fn removed(removed: Removed) -> Response {
-    let answer = ImagesRemoved {
+fn removed(removed: Removed) -> ImagesRemoved {
+    ImagesRemoved {
         untagged: removed.untagged.iter().map(Reference::familiar).collect(),
         deleted: removed.deleted.iter().map(ToString::to_string).collect(),
         space_reclaimed: removed.freed.bytes,
-    };
-    answer::json(StatusCode::OK, &answer)
+    }
 }
 
 /// Removes a name of an image from this node. Removing the last name also removes the image.
 ///
 /// If an id is given, the image is removed with all its names. An image is kept if a service or a task needs it.
-#[utoipa::path(delete, path = "/v1/images", tag = "images",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/images", tag = "images",
     params(("name" = String, Query, description = "name, id, or unique prefix of the id")),
-    responses((status = 200, description = "removed", body = ImagesRemoved),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let name = one_name(&params)?;
+    responses((status = 200, description = "removed", body = ImagesRemoved))))]
+pub(super) async fn remove(api: &Call, name: &str) -> Result<ImagesRemoved, ApiError> {
     let end = Instant::now() + RELEASE_TIMEOUT;
     loop {
-        let (name, needed) = (name.clone(), api.backend.needed_images(&image_names::images(&api)?));
+        let (name, needed) =
+            (name.to_owned(), api.backend.needed_images(&image_names::images(api)?));
         let may_wait = Instant::now() < end;
         let remove = move |images: &swarm_images::Images| {
             images.pin(&needed).map_err(failed)?;
@@ -200,7 +183,7 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
                 other => other.map(Some).map_err(failed),
             }
         };
-        if let Some(done) = with_images(&api, remove).await? {
+        if let Some(done) = with_images(api, remove).await? {
             return Ok(removed(done));
         }
         sleep(RELEASE_PAUSE).await;
@@ -209,39 +192,35 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
 
 /// Removes the images without a name from this node; with `all`, every image that no service or task needs. Also
 /// removes the cache mounts of builds, unless they are in use.
-#[utoipa::path(post, path = "/v1/images/prune", tag = "images",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/prune", tag = "images",
     params(("all" = Option<bool>, Query, description = "also images with a name")),
-    responses((status = 200, description = "removed", body = ImagesRemoved),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn prune(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let all = params.allow(&["all"])?.switch("all")?.unwrap_or(false);
-    let needed = api.backend.needed_images(&image_names::images(&api)?);
-    let all_images = image_names::images(&api)?;
+    responses((status = 200, description = "removed", body = ImagesRemoved))))]
+pub(super) async fn prune(api: &Call, all: bool) -> Result<ImagesRemoved, ApiError> {
+    let needed = api.backend.needed_images(&image_names::images(api)?);
+    let all_images = image_names::images(api)?;
     let prune = move |images: &swarm_images::Images| {
         all_images.builder().prune(None);
         images.pin(&needed).map_err(failed)?;
         images.prune(all).map_err(failed)
     };
-    Ok(removed(with_images(&api, prune).await?))
+    Ok(removed(with_images(api, prune).await?))
 }
 
 /// Removes cached steps and cache mounts of builds from this node. All images stay.
-#[utoipa::path(post, path = "/v1/images/build/prune", tag = "images",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/images/build/prune", tag = "images",
     params(("until" = Option<String>, Query, description = "only entries that were last used before this time")),
-    responses((status = 200, description = "removed", body = ImagesRemoved),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "removed", body = ImagesRemoved))))]
 pub(super) async fn prune_cache(
-    State(api): State<Api>,
-    params: Params,
-) -> Result<Response, ApiError> {
-    let until = params.allow(&["until"])?.time("until")?;
+    api: &Call,
+    until: Option<Timestamp>,
+) -> Result<ImagesRemoved, ApiError> {
     let until = until.map(|at| SystemTime::UNIX_EPOCH + Duration::from_millis(at.as_millis()));
-    let all_images = image_names::images(&api)?;
+    let all_images = image_names::images(api)?;
     let prune = move |images: &swarm_images::Images| {
         all_images.builder().prune(until);
         images.prune_steps(until).map_err(failed)
     };
-    Ok(removed(Removed { freed: with_images(&api, prune).await?, ..Removed::default() }))
+    Ok(removed(Removed { freed: with_images(api, prune).await?, ..Removed::default() }))
 }
 
 #[cfg(test)]

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
-use axum::response::Response;
-use http::StatusCode;
 use swarm_images::Credentials;
 use tokio::time::timeout;
 
 use super::image_names::{failed, images};
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::request::{Json, Params};
-use crate::state::Api;
-use crate::types::{ErrorBody, RegistryLogin};
+use crate::serving::call::Call;
+#[cfg(test)]
+use crate::types::ErrorBody;
+use crate::types::RegistryLogin;
 
 /// Maximum time for the registry's response.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -27,22 +24,15 @@ pub(crate) fn credentials(login: RegistryLogin) -> Credentials {
 }
 
 /// Asks a registry whether it accepts a login. The login is not stored.
-#[utoipa::path(post, path = "/v1/registries/check", tag = "images", request_body = RegistryLogin,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/registries/check", tag = "images", request_body = RegistryLogin,
     responses((status = 200, description = "the registry accepts the login, or needs none"),
-        (status = 403, description = "the registry refuses the login", body = ErrorBody),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn check(
-    State(api): State<Api>,
-    params: Params,
-    Json(login): Json<RegistryLogin>,
-) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+        (status = 403, description = "the registry refuses the login", body = ErrorBody))))]
+pub(crate) async fn check(api: &Call, login: RegistryLogin) -> Result<(), ApiError> {
     let (registry, login) = (login.registry.clone(), credentials(login));
-    let images = images(&api)?;
+    let images = images(api)?;
     let Ok(checked) = timeout(PATIENCE, images.here().check_login(&registry, login)).await else {
         let message = format!("{registry} does not answer within {} s", PATIENCE.as_secs());
         return Err(ApiError::unavailable(message));
     };
-    checked.map_err(failed)?;
-    Ok(answer::json(StatusCode::OK, &serde_json::json!({})))
+    checked.map_err(failed)
 }

@@ -23,13 +23,12 @@ use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::{ErrorBody, TargetGroup};
+use crate::types::TargetGroup;
 
 /// All nodes and one target for the cluster, or the tasks with `prometheus.io/scrape`.
-#[utoipa::path(get, path = "/v1/discovery/prometheus", tag = "metrics",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/discovery/prometheus", tag = "metrics",
     params(("tasks" = Option<bool>, Query, description = "list the tasks instead of the nodes")),
-    responses((status = 200, description = "the targets", body = [TargetGroup]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the targets", body = [TargetGroup]))))]
 pub(crate) async fn targets(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let (pass, view) = (&api.backend, api.backend.view());
     let all = match params.allow(&["tasks"])?.switch("tasks")? {

@@ -18,7 +18,7 @@ const NAMED_MAX: usize = 100;
 /// Adds what the caller may see. A worker knows no summaries, and so has no series of a hub.
 pub(super) fn expose(out: &mut Exposition, api: &Api) {
     let (fed, rights) = (&api.federation, api.backend.rights());
-    if !swarm_model::record::has_federation(&fed.host().view().records) {
+    if !fed.is_used() {
         return;
     }
     let only = api.backend.selection().namespace();
@@ -43,7 +43,7 @@ pub(super) fn expose(out: &mut Exposition, api: &Api) {
         }
     }
     let hub = fed.hub();
-    if hub.settings().is_none() || !fed.host().is_manager() {
+    if hub.settings().is_none() || fed.manager().is_err() {
         return;
     }
     if rights.allows(&Action::new(LIST, SITES, None)) {

@@ -15,20 +15,19 @@ use crate::errors::ApiError;
 use crate::serving::request::Params;
 use crate::serving::{answer, resolve};
 use crate::state::Api;
-use crate::types::{ErrorBody, UsageHistory, UsageMetric, UsageSeries};
+use crate::types::{UsageHistory, UsageMetric, UsageSeries};
 
 /// Series by service, slot, node and metric.
 type Sums = BTreeMap<(Option<ServiceId>, Option<u32>, Option<NodeId>, UsageMetric), UsageSeries>;
 
 /// The resource use of services, slots or nodes during up to 30 days.
-#[utoipa::path(get, path = "/v1/history", tag = "metrics", operation_id = "usage_history",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/history", tag = "metrics", operation_id = "usage_history",
     params(("range" = Option<u32>, Query, description = "seconds before now, from 60 to 2592000; default 3600"),
         ("points" = Option<u32>, Query, description = "the most periods, up to 720; default 60"),
         ("by" = Option<String>, Query, description = "service (default), slot or node"),
         ("service" = Option<Vec<String>>, Query, description = "only these services"),
         ("node" = Option<Vec<String>>, Query, description = "only these nodes")),
-    responses((status = 200, description = "also if nodes are missing", body = UsageHistory),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "also if nodes are missing", body = UsageHistory))))]
 pub(crate) async fn history(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&["range", "points", "by", "service", "node", "stale"])?;
     let (view, now) = (api.backend.view(), unix_seconds(api.backend.now()));

@@ -9,6 +9,7 @@ use swarm_gate::Pass;
 use swarm_metrics::{Exposition, Labels};
 use swarm_model::job::RunPhase;
 use swarm_model::node::{Availability, Node, Reachability};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
@@ -38,7 +39,7 @@ pub(super) fn expose(pass: &Pass) -> Exposition {
     for service in view.services.values().filter(|it| !it.removing) {
         let workload = Workload::of(pass, service);
         let mut tasks: Vec<&Task> = view.tasks_of(service.id).map(AsRef::as_ref).collect();
-        tasks.sort_by_key(|it| (it.slot, Reverse(it.meta.created_at)));
+        tasks.order_by_key(|it| (it.slot, Reverse(it.meta.created_at)));
         writer.service(&workload, &tasks);
         tasks.chunk_by(|one, next| one.slot == next.slot).for_each(|it| writer.slot(&workload, it));
     }

@@ -12,14 +12,12 @@ use crate::errors::ApiError;
 use crate::serving::request::Params;
 use crate::serving::resolve;
 use crate::state::Api;
-use crate::types::ErrorBody;
 
 /// The series of one node and its tasks, read at this moment.
-#[utoipa::path(get, path = "/metrics", tag = "metrics", operation_id = "node_metrics",
+#[cfg_attr(test, utoipa::path(get, path = "/metrics", tag = "metrics", operation_id = "node_metrics",
     params(("node" = Option<String>, Query, description = "another node, which this node asks"),
         ("machine" = Option<bool>, Query, description = "false leaves out the series of node_exporter")),
-    responses((status = 200, description = "the series", body = String, content_type = "text/plain"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the series", body = String, content_type = "text/plain"))))]
 pub(crate) async fn of_node(
     State(api): State<Api>,
     params: Params,
@@ -47,10 +45,9 @@ pub(crate) async fn of_node(
 }
 
 /// The series of nodes, services and tasks in this node's replica. Scrape only one node for them.
-#[utoipa::path(get, path = "/metrics/cluster", tag = "metrics", operation_id = "cluster_metrics",
+#[cfg_attr(test, utoipa::path(get, path = "/metrics/cluster", tag = "metrics", operation_id = "cluster_metrics",
     params(("current" = Option<bool>, Query, description = "true returns no series without a quorum")),
-    responses((status = 200, description = "the series", body = String, content_type = "text/plain"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the series", body = String, content_type = "text/plain"))))]
 pub(crate) async fn of_cluster(
     State(api): State<Api>,
     params: Params,

@@ -3,6 +3,7 @@
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_gate::remote::metrics::{Answer, Question};
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 
 use crate::state::Api;
@@ -43,6 +44,6 @@ pub(super) async fn ask(
             }
         }
     }
-    missing.sort_by_key(|it| it.node);
+    missing.order_by_key(|it| it.node);
     missing
 }

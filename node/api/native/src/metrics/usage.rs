@@ -2,29 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
-use axum::response::Response;
 use futures::future::join_all;
-use http::StatusCode;
 use swarm_gate::remote::metrics::{Answer, Question, TaskUse};
 use swarm_metrics::{Gauges, Space};
 use swarm_model::encoding::Format;
 use swarm_model::id::{NodeId, TaskId};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 
 use super::survey;
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::request::Params;
+use crate::serving::call::Call;
 use crate::state::Api;
-use crate::types::{ContainerUsage, ErrorBody, NodeUsage, TaskUsage, UsageReport};
+use crate::types::{ContainerUsage, NodeUsage, TaskUsage, UsageReport};
 
 /// What the nodes and the running tasks used during the last 10 seconds.
-#[utoipa::path(get, path = "/v1/usage", tag = "metrics",
-    responses((status = 200, description = "also if nodes are missing", body = UsageReport),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn usage(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
+#[cfg_attr(test, utoipa::path(get, path = "/v1/usage", tag = "metrics",
+    responses((status = 200, description = "also if nodes are missing", body = UsageReport))))]
+pub(crate) async fn usage(api: &Call) -> Result<UsageReport, ApiError> {
     let (view, mut nodes, mut tasks) = (api.backend.view(), Vec::new(), Vec::new());
     let take = |node, answer| {
         if let Answer::Sample(sample) = answer {
@@ -35,12 +30,12 @@ pub(crate) async fn usage(State(api): State<Api>, params: Params) -> Result<Resp
         }
     };
     let all = view.nodes.keys().copied().collect();
-    let missing = survey::ask(&api, &view, all, &Question::Sample, take).await;
-    let older: Vec<_> = missing.iter().map(|it| of_older_node(&api, &view, it.node)).collect();
+    let missing = survey::ask(api, &view, all, &Question::Sample, take).await;
+    let older: Vec<_> = missing.iter().map(|it| of_older_node(api, &view, it.node)).collect();
     tasks.extend(join_all(older).await.concat());
-    nodes.sort_by_key(|it| it.node);
-    tasks.sort_by_key(|it| it.task);
-    Ok(answer::json(StatusCode::OK, &UsageReport { nodes, tasks, missing }))
+    nodes.order_by_key(|it| it.node);
+    tasks.order_by_key(|it| it.task);
+    Ok(UsageReport { nodes, tasks, missing })
 }
 
 fn of_node(node: NodeId, it: Gauges) -> NodeUsage {

@@ -25,9 +25,11 @@ use crate::serving::request::{Json, Params, Write};
 use crate::serving::route::{Route, delete, get, post};
 use crate::serving::{answer, resolve, write_response};
 use crate::state::Api;
+#[cfg(test)]
+use crate::types::{AlertEntry, Written};
 use crate::types::{
-    AlertEntry, AlertRuleEntry, AlertState, BackupResult, ChannelEntry, ChannelRequest, ErrorBody,
-    SilenceEntry, SilenceRequest, Written,
+    AlertRuleEntry, AlertState, BackupResult, ChannelEntry, ChannelRequest, SilenceEntry,
+    SilenceRequest,
 };
 
 const SILENCE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -69,11 +71,10 @@ async fn service(api: &Api, reference: Option<&str>) -> Result<Option<ServiceId>
 }
 
 /// Lists the current problems, worst first, and then the alerts that are recovering.
-#[utoipa::path(get, path = "/v1/alerts", tag = "alerts",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/alerts", tag = "alerts",
     params(("stale" = Option<bool>, Query),
         ("resolved" = Option<bool>, Query, description = "add the last 100 resolved alerts")),
-    responses((status = 200, description = "the current state", body = Vec<AlertEntry>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = Vec<AlertEntry>))))]
 pub(crate) async fn list(State(api): State<Api>, params: Params) -> Answer {
     let has_resolved = params.allow(&["resolved", "stale"])?.switch("resolved")? == Some(true);
     let read = read(&api, &params).await?;
@@ -83,10 +84,9 @@ pub(crate) async fn list(State(api): State<Api>, params: Params) -> Answer {
 }
 
 /// Lists the silences that are in force.
-#[utoipa::path(get, path = "/v1/alerts/silences", tag = "alerts",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/alerts/silences", tag = "alerts",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the current state", body = Vec<SilenceEntry>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = Vec<SilenceEntry>))))]
 pub(crate) async fn silences(State(api): State<Api>, params: Params) -> Answer {
     let read = read(&api, params.allow(&["stale"])?).await?;
     let entry = |silence: &AlertSilence| {
@@ -113,9 +113,8 @@ pub(crate) async fn silences(State(api): State<Api>, params: Params) -> Answer {
 }
 
 /// Sets or ends the silence for an object and a rule.
-#[utoipa::path(post, path = "/v1/alerts/silences", tag = "alerts", request_body = SilenceRequest,
-    responses((status = 200, description = "done", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/alerts/silences", tag = "alerts", request_body = SilenceRequest,
+    responses((status = 200, description = "done", body = Written))))]
 pub(crate) async fn silence(
     State(api): State<Api>,
     params: Params,
@@ -157,11 +156,10 @@ pub(crate) async fn silence(
 }
 
 /// Lists the rules with the settings of the cluster or of a service.
-#[utoipa::path(get, path = "/v1/alerts/rules", tag = "alerts",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/alerts/rules", tag = "alerts",
     params(("stale" = Option<bool>, Query),
         ("service" = Option<String>, Query, description = "name or id")),
-    responses((status = 200, description = "the current state", body = Vec<AlertRuleEntry>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = Vec<AlertRuleEntry>))))]
 pub(crate) async fn rules(State(api): State<Api>, params: Params) -> Answer {
     let read = read(&api, params.allow(&["service", "stale"])?).await?;
     let service = params.text("service").map(|it| resolve::service(&read.view, it));
@@ -192,10 +190,9 @@ async fn rule_edit(
 }
 
 /// Changes the given settings of a rule. Only administrators change those of the cluster.
-#[utoipa::path(post, path = "/v1/alerts/rules/{rule}", tag = "alerts", request_body = AlertRuleSpec,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/alerts/rules/{rule}", tag = "alerts", request_body = AlertRuleSpec,
     params(("rule" = AlertRule, Path), ("service" = Option<String>, Query, description = "name or id")),
-    responses((status = 200, description = "done", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = Written))))]
 pub(crate) async fn set_rule(
     State(api): State<Api>,
     Path(rule): Path<String>,
@@ -207,10 +204,9 @@ pub(crate) async fn set_rule(
 }
 
 /// Resets a rule to its defaults, or for a service to the settings of the cluster.
-#[utoipa::path(delete, path = "/v1/alerts/rules/{rule}", tag = "alerts",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/alerts/rules/{rule}", tag = "alerts",
     params(("rule" = AlertRule, Path), ("service" = Option<String>, Query, description = "name or id")),
-    responses((status = 200, description = "done", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = Written))))]
 pub(crate) async fn reset_rule(
     State(api): State<Api>,
     Path(rule): Path<String>,
@@ -221,19 +217,17 @@ pub(crate) async fn reset_rule(
 }
 
 /// Shows the settings of messages.
-#[utoipa::path(get, path = "/v1/alerts/settings", tag = "alerts",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/alerts/settings", tag = "alerts",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the current state", body = AlertSettingsSpec),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = AlertSettingsSpec))))]
 pub(crate) async fn settings(State(api): State<Api>, params: Params) -> Answer {
     let read = read(&api, params.allow(&["stale"])?).await?;
     Ok(read.answer(&Policy(&api.backend.alert_table()).settings()))
 }
 
 /// Changes the given settings of messages.
-#[utoipa::path(post, path = "/v1/alerts/settings", tag = "alerts", request_body = AlertSettingsSpec,
-    responses((status = 200, description = "done", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/alerts/settings", tag = "alerts", request_body = AlertSettingsSpec,
+    responses((status = 200, description = "done", body = Written))))]
 pub(crate) async fn set_settings(
     State(api): State<Api>,
     params: Params,
@@ -245,10 +239,9 @@ pub(crate) async fn set_settings(
 }
 
 /// Lists the channels.
-#[utoipa::path(get, path = "/v1/alerts/channels", tag = "alerts",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/alerts/channels", tag = "alerts",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the current state", body = Vec<ChannelEntry>),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the current state", body = Vec<ChannelEntry>))))]
 pub(crate) async fn channels(State(api): State<Api>, params: Params) -> Answer {
     let read = read(&api, params.allow(&["stale"])?).await?;
     let table = api.backend.alert_table();
@@ -261,9 +254,8 @@ pub(crate) async fn channels(State(api): State<Api>, params: Params) -> Answer {
 }
 
 /// Adds a channel.
-#[utoipa::path(post, path = "/v1/alerts/channels", tag = "alerts", request_body = ChannelRequest,
-    responses((status = 200, description = "done", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/alerts/channels", tag = "alerts", request_body = ChannelRequest,
+    responses((status = 200, description = "done", body = Written))))]
 pub(crate) async fn add_channel(
     State(api): State<Api>,
     params: Params,
@@ -300,10 +292,9 @@ async fn channel(api: &Api, name: &str) -> Result<AlertChannel, ApiError> {
 }
 
 /// Removes a channel, with the messages that wait for it.
-#[utoipa::path(delete, path = "/v1/alerts/channels/{name}", tag = "alerts",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/alerts/channels/{name}", tag = "alerts",
     params(("name" = String, Path)),
-    responses((status = 200, description = "done", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done", body = Written))))]
 pub(crate) async fn remove_channel(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -315,10 +306,9 @@ pub(crate) async fn remove_channel(
 }
 
 /// Sends a test message from this manager, and waits up to 20 s for the receiver.
-#[utoipa::path(post, path = "/v1/alerts/channels/{name}/test", tag = "alerts",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/alerts/channels/{name}/test", tag = "alerts",
     params(("name" = String, Path)),
-    responses((status = 200, description = "done"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "done"))))]
 pub(crate) async fn test_channel(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -333,9 +323,8 @@ pub(crate) async fn test_channel(
 }
 
 /// Tells the rules about backups whether the client has stored a backup.
-#[utoipa::path(post, path = "/v1/backup/result", tag = "alerts", request_body = BackupResult,
-    responses((status = 200, description = "done"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/backup/result", tag = "alerts", request_body = BackupResult,
+    responses((status = 200, description = "done"))))]
 pub(crate) async fn backup_result(
     State(api): State<Api>,
     params: Params,

@@ -8,13 +8,14 @@ use futures::StreamExt as _;
 use http::StatusCode;
 use swarm_gate::audit::{AuditQuery, ENTRIES_MAX};
 use swarm_model::node::Role;
+use swarm_model::ordering::OrderBy as _;
 use tokio::time::{Instant, timeout_at};
 
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::{AuditAnswer, ErrorBody};
+use crate::types::AuditAnswer;
 
 /// Number of nodes that are asked at once.
 const CALLS: usize = 32;
@@ -22,13 +23,12 @@ const CALLS: usize = 32;
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Search the audit logs. This needs no quorum.
-#[utoipa::path(get, path = "/v1/audit", tag = "cluster",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/audit", tag = "cluster",
     params(("since" = Option<String>, Query), ("until" = Option<String>, Query),
         ("denied" = Option<bool>, Query), ("caller" = Option<String>, Query),
         ("namespace" = Option<String>, Query),
         ("last-uses" = Option<bool>, Query)),
-    responses((status = 200, description = "the entries", body = AuditAnswer),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the entries", body = AuditAnswer))))]
 pub(crate) async fn audit(
     extract::State(api): extract::State<Api>,
     params: Params,
@@ -67,7 +67,7 @@ pub(crate) async fn audit(
                 // A node speaks only for itself.
                 entries.iter_mut().for_each(|it| it.node.clone_from(&name));
                 found.entries.append(&mut entries);
-                found.entries.sort_by_key(|it| it.time);
+                found.entries.order_by_key(|it| it.time);
                 found.entries.drain(..found.entries.len().saturating_sub(ENTRIES_MAX));
             }
             Err(why) => {

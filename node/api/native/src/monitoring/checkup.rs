@@ -8,7 +8,6 @@ use futures::future::join_all;
 use http::StatusCode;
 use swarm_control::node_names::NodeNames;
 use swarm_gate::remote::checkup_messages::{Checkup, Question};
-use swarm_gate::remote::finding::Finding;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 
@@ -17,7 +16,9 @@ use crate::errors::ApiError;
 use crate::serving::request::Params;
 use crate::serving::{answer, resolve};
 use crate::state::Api;
-use crate::types::{ErrorBody, VolumeSize, VolumeSizes};
+use crate::types::{VolumeSize, VolumeSizes};
+#[cfg(test)]
+use swarm_gate::remote::finding::Finding;
 
 /// The number of ids that fit into one call.
 const VOLUMES_PER_CALL: usize = 2000;
@@ -39,19 +40,17 @@ pub(crate) async fn ask(api: &Api, node: NodeId, asked: Question) -> Result<Chec
 }
 
 /// Runs the checks of `swarm doctor` on a node.
-#[utoipa::path(get, path = "/v1/doctor", tag = "nodes",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/doctor", tag = "nodes",
     params(("node" = Option<String>, Query, description = "default: this node")),
-    responses((status = 200, description = "the findings", body = [Finding]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the findings", body = [Finding]))))]
 pub(crate) async fn doctor(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let found = ask(&api, node(&api, &params)?, Question::Doctor).await?;
     Ok(answer::json(StatusCode::OK, &found.findings))
 }
 
 /// Measures the volumes on all nodes that have their data.
-#[utoipa::path(get, path = "/v1/volume-sizes", tag = "volumes",
-    responses((status = 200, description = "the sizes", body = VolumeSizes),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/volume-sizes", tag = "volumes",
+    responses((status = 200, description = "the sizes", body = VolumeSizes))))]
 pub(crate) async fn volume_sizes(
     State(api): State<Api>,
     params: Params,

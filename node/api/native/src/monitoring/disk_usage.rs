@@ -7,9 +7,6 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::response::Response;
-use http::StatusCode;
 use swarm_access::{Action, Caller, resources};
 use swarm_control::task_name;
 use swarm_data::volume_users;
@@ -17,14 +14,13 @@ use swarm_distribution::{BUILDS, DIR as IMAGES};
 use swarm_file::usage::{bytes_in, bytes_of_each};
 use swarm_images::{ImageUsage, Reference, Usage};
 use swarm_model::id::{ObjectId, ServiceId, TaskId};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 use swarm_runtime::blocking::Blocking;
 
 use crate::errors::ApiError;
-use crate::serving::answer;
-use crate::serving::request::Params;
-use crate::state::Api;
-use crate::types::{DiskGroup, DiskItem, DiskUsage, DiskUse, ErrorBody};
+use crate::serving::call::Call;
+use crate::types::{DiskGroup, DiskItem, DiskUsage, DiskUse};
 
 const TASKS: &str = "tasks";
 const CONTAINERS: &str = "containers";
@@ -33,21 +29,10 @@ const LOGS: &str = "logs";
 const STORE: &str = "store";
 
 /// Shows what takes the space in this node's data directory.
-#[utoipa::path(get, path = "/v1/system/df", tag = "cluster",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/system/df", tag = "cluster",
     params(("type" = Option<DiskUse>, Query, description = "measure only this kind of data; may be repeated")),
-    responses((status = 200, description = "the sizes", body = DiskUsage),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn show(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let wanted = params.allow(&["type"])?.texts("type");
-    let words = DiskUse::ALL.map(DiskUse::word);
-    if let Some(unknown) = wanted.iter().find(|word| !words.contains(word)) {
-        let known = words.join(", ");
-        return Err(ApiError::invalid(format!(
-            "parameter type: \"{unknown}\" is not one of: {known}"
-        )));
-    }
-    let mut kinds = DiskUse::ALL.to_vec();
-    kinds.retain(|kind| wanted.is_empty() || wanted.contains(&kind.word()));
+    responses((status = 200, description = "the sizes", body = DiskUsage))))]
+pub(crate) async fn show(api: &Call, kinds: Vec<DiskUse>) -> Result<DiskUsage, ApiError> {
     let has_layers = kinds.contains(&DiskUse::Images) || kinds.contains(&DiskUse::BuildCache);
     // A hub that has only tenants does not learn the names of the site's own images.
     let is_hidden = matches!(api.backend.caller(), Caller::Hub(_))
@@ -59,7 +44,7 @@ pub(crate) async fn show(State(api): State<Api>, params: Params) -> Result<Respo
         let images = images.and_then(|it| it.here().usage().ok()).unwrap_or_default();
         Survey { dir, view, images }.usage(&kinds)
     };
-    Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await))
+    Ok(Blocking::Threads.run(measure).await)
 }
 
 /// The disk space of the writable layer of a service's task, in bytes. Blocks on the disk.
@@ -104,7 +89,7 @@ impl Survey {
             DiskUse::State => self.items(STORE, always),
             DiskUse::Other => self.others(),
         };
-        items.sort_by_key(|item: &DiskItem| Reverse(item.size));
+        items.order_by_key(|item: &DiskItem| Reverse(item.size));
         let all: u64 = items.iter().map(|item| item.size).sum();
         let unused = items.iter().filter(|item| !item.active).map(|item| item.size).sum();
         let (size, reclaimable) = match kind {
@@ -182,4 +167,18 @@ fn image(usage: &ImageUsage) -> DiskItem {
     let id = usage.image.digest.to_string();
     let name = if tags.is_empty() { id.clone() } else { tags.join(", ") };
     DiskItem { id, name, size: usage.bytes, shared_size: usage.shared_bytes, active: usage.is_used }
+}
+
+/// The kinds that the words name; all if there is none.
+pub(crate) fn kinds(wanted: &[&str]) -> Result<Vec<DiskUse>, ApiError> {
+    let words = DiskUse::ALL.map(DiskUse::word);
+    if let Some(unknown) = wanted.iter().find(|word| !words.contains(word)) {
+        let known = words.join(", ");
+        return Err(ApiError::invalid(format!(
+            "parameter type: \"{unknown}\" is not one of: {known}"
+        )));
+    }
+    let mut kinds = DiskUse::ALL.to_vec();
+    kinds.retain(|kind| wanted.is_empty() || wanted.contains(&kind.word()));
+    Ok(kinds)
 }

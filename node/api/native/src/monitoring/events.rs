@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::response::Response;
 use futures::{Stream, stream};
 use http::{HeaderName, HeaderValue};
@@ -28,12 +27,13 @@ use swarm_state::feed::Gone;
 use tokio::time::{Instant, sleep_until};
 
 use crate::errors::ApiError;
-use crate::serving::consistency::Read;
+use crate::serving::answer::Lines;
+use crate::serving::call::Call;
 use crate::serving::filters::Filters;
 use crate::serving::request::Params;
-use crate::serving::{answer, resolve};
+use crate::serving::resolve;
 use crate::state::Api;
-use crate::types::{ErrorBody, EventEntry, EventLine};
+use crate::types::{EventEntry, EventLine};
 
 /// The filter keys. `name` and `id` match by prefix. The keys `service` and `node` also match the events of the
 /// tasks of that service or node.
@@ -47,15 +47,18 @@ const POSITION_PAUSE: Duration = Duration::from_secs(1);
 
 /// A position in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Point {
+pub enum Point {
+    /// After the events of a revision.
     Revision(Revision),
+    /// After one event.
     Event(Cursor),
+    /// At a time.
     Time(Timestamp),
 }
 
 /// The position of one event: its revision, and its number within that revision, counted from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Cursor(Revision, u64);
+pub struct Cursor(Revision, u64);
 
 impl Cursor {
     /// The position after all events of `revision`.
@@ -86,7 +89,7 @@ fn numbered(events: Vec<Arc<Event>>) -> impl Iterator<Item = (Cursor, Arc<Event>
     })
 }
 
-fn point(params: &Params, key: &str) -> Result<Option<Point>, ApiError> {
+pub(crate) fn point(params: &Params, key: &str) -> Result<Option<Point>, ApiError> {
     let Some(text) = params.text(key) else { return Ok(None) };
     if let Ok(revision) = text.parse() {
         return Ok(Some(Point::Revision(Revision(revision))));
@@ -102,7 +105,7 @@ fn point(params: &Params, key: &str) -> Result<Option<Point>, ApiError> {
 }
 
 /// Streams events as JSON lines until the client disconnects, `until` is reached, or the daemon ends.
-#[utoipa::path(get, path = "/v1/events", tag = "events",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/events", tag = "events",
     params(("since" = Option<String>, Query,
             description = "a Cursor, a revision or a time; default: now. The stream starts after that event or \
                 revision, or at that time. If the events since that time are no longer all stored, the \
@@ -115,16 +118,16 @@ fn point(params: &Params, key: &str) -> Result<Option<Point>, ApiError> {
             description = "also send the position of the stream, at most once a second"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "one event per line; after an error, the last line is an ErrorBody",
-            body = EventLine, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = EventLine, content_type = "application/x-ndjson"))))]
 pub(crate) async fn stream(
-    State(api): State<Api>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["filters", "positions", "since", "stale", "until"])?;
-    let filter = EventFilter::new(&params, &read.view, &api)?;
-    let (since, until) = (point(&params, "since")?, point(&params, "until")?);
+    api: &Call,
+    filters: Option<&str>,
+    since: Option<Point>,
+    until: Option<Point>,
+    positions: bool,
+) -> Result<Events, ApiError> {
+    let read = api.read().await?;
+    let filter = EventFilter::new(filters, &read.view, api)?;
     let (after, from) = match since {
         None => (Some(Cursor::behind(read.view.revision)), None),
         Some(Point::Revision(revision)) => (Some(Cursor::behind(revision)), None),
@@ -152,16 +155,11 @@ pub(crate) async fn stream(
         from,
         until,
         filter,
-        positions: params.switch("positions")?.unwrap_or(false),
+        positions,
         told: None,
         over: false,
     };
-    let mut response = read.mark(answer::lines(watch.lines(), &api.ending));
-    let kept_from = kept_from.and_then(|time| HeaderValue::try_from(time.to_string()).ok());
-    if let Some(kept_from) = kept_from {
-        response.headers_mut().insert(EVENTS_FROM, kept_from);
-    }
-    Ok(response)
+    Ok(Events { lines: api.lines(watch.lines()), kept_from })
 }
 
 /// The stored events. If some events after `time` are no longer stored, this also returns the time of the oldest
@@ -353,8 +351,8 @@ struct EventFilter {
 }
 
 impl EventFilter {
-    fn new(params: &Params, view: &View, api: &Api) -> Result<Self, ApiError> {
-        let filters = Filters::parse(params.text("filters"), FILTERS)?;
+    fn new(filters: Option<&str>, view: &View, api: &Api) -> Result<Self, ApiError> {
+        let filters = Filters::parse(filters, FILTERS)?;
         let actions = [Action::Create, Action::Update, Action::Remove].map(action_word);
         filters.only("type", &Kind::ALL.map(|kind| kind.to_string()))?;
         for key in ["action", "event"] {
@@ -433,6 +431,25 @@ fn is_of_node(event: &Event, wanted: &str) -> bool {
         Subject::Node(id) => id.to_string() == wanted || event.name == wanted,
         Subject::Task { node, .. } => node.is_some_and(|node| node.to_string() == wanted),
         Subject::Cluster | Subject::Service(_) | Subject::Object(..) | Subject::Token(_) => false,
+    }
+}
+
+/// A stream of events.
+#[derive(Debug)]
+pub struct Events {
+    /// The events.
+    pub lines: Lines<EventLine>,
+    /// The start of the history, if that is later than the requested start.
+    kept_from: Option<Timestamp>,
+}
+
+impl Events {
+    pub(crate) fn respond(self) -> Response {
+        let mut response = self.lines.respond();
+        let kept_from =
+            self.kept_from.and_then(|time| HeaderValue::try_from(time.to_string()).ok());
+        response.headers_mut().extend(kept_from.map(|time| (EVENTS_FROM, time)));
+        response
     }
 }
 

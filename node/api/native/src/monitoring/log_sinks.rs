@@ -11,13 +11,14 @@ use swarm_model::id::ObjectId;
 use swarm_model::labels::validate_labels;
 use swarm_model::log_sink::{LogKind, LogSelector, LogSink, LogSinkEdit, LogSinkSettings};
 use swarm_model::node::Role;
+use swarm_model::ordering::OrderBy as _;
 use swarm_shipping::Target;
 
 use crate::errors::ApiError;
 use crate::serving::request::{Json, Params, VERSION, Write};
 use crate::serving::{answer, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, LogSinkEntry, LogSinkNode, LogSinkRequest, Written};
+use crate::types::{LogSinkEntry, LogSinkNode, LogSinkRequest, Written};
 
 const BUFFER_BYTES: u64 = 256 << 20;
 const BUFFER_RANGE: RangeInclusive<u64> = 1 << 20..=16 << 30;
@@ -25,10 +26,9 @@ const BUFFER_RANGE: RangeInclusive<u64> = 1 << 20..=16 << 30;
 const NAMES_MAX: usize = 256;
 
 /// Lists log sinks with their state on each node. This needs no quorum.
-#[utoipa::path(get, path = "/v1/log-sinks", tag = "cluster",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/log-sinks", tag = "cluster",
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the sinks", body = [LogSinkEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the sinks", body = [LogSinkEntry]))))]
 pub(crate) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     catch_up(&api, &params).await?;
     let sinks = (*api.backend.log_sinks()).clone().into_iter().collect();
@@ -36,10 +36,9 @@ pub(crate) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
 }
 
 /// Shows a log sink. This needs no quorum.
-#[utoipa::path(get, path = "/v1/log-sinks/{ref}", tag = "cluster",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/log-sinks/{ref}", tag = "cluster",
     params(("ref" = String, Path), ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the sink", body = LogSinkEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the sink", body = LogSinkEntry))))]
 pub(crate) async fn inspect(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -50,9 +49,8 @@ pub(crate) async fn inspect(
 }
 
 /// Creates a log sink. It gets the lines that are written from now on.
-#[utoipa::path(post, path = "/v1/log-sinks/create", tag = "cluster", request_body = LogSinkRequest,
-    responses((status = 201, description = "created", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/log-sinks/create", tag = "cluster", request_body = LogSinkRequest,
+    responses((status = 201, description = "created", body = Written))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -65,10 +63,10 @@ pub(crate) async fn create(
 }
 
 /// Changes a log sink. The nodes keep their positions.
-#[utoipa::path(post, path = "/v1/log-sinks/{ref}/update", tag = "cluster", request_body = LogSinkRequest,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/log-sinks/{ref}/update", tag = "cluster",
+    request_body = LogSinkRequest,
     params(("ref" = String, Path), ("version" = Option<u64>, Query)),
-    responses((status = 200, description = "changed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "changed", body = Written))))]
 pub(crate) async fn update(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -83,9 +81,9 @@ pub(crate) async fn update(
 }
 
 /// Removes a log sink, with the lines that wait for it.
-#[utoipa::path(delete, path = "/v1/log-sinks/{ref}", tag = "cluster", params(("ref" = String, Path)),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/log-sinks/{ref}", tag = "cluster",
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "removed", body = Written))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -122,8 +120,8 @@ async fn entries(api: &Api, mut sinks: Vec<(ObjectId, LogSink)>) -> Vec<LogSinkE
     let asked: Vec<_> = heard.into_iter().filter(|_| !sinks.is_empty()).collect();
     let answers = join_all(asked.iter().map(|node| api.backend.log_sink_status(*node))).await;
     let mut nodes: Vec<_> = view.nodes.values().collect();
-    nodes.sort_by_key(|it| &it.description.hostname);
-    sinks.sort_by_key(|it| it.1.settings.name.clone());
+    nodes.order_by_key(|it| &it.description.hostname);
+    sinks.order_by_key(|it| it.1.settings.name.clone());
     let entry = |(id, LogSink { meta, settings })| {
         let nodes = nodes.iter().map(|node| {
             let answer =

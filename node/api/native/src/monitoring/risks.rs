@@ -11,6 +11,7 @@ use swarm_model::autolock::UnlockMethods;
 use swarm_model::companion;
 use swarm_model::image_copies::loaded_images;
 use swarm_model::node::{Reachability, Role};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::Service;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
@@ -34,7 +35,7 @@ pub(crate) async fn all(api: &Api, view: &View) -> Vec<Risk> {
         risks.extend(stays_locked(&api.backend.autolock()));
     }
     risks.extend(crate::data::data_risks::all(view));
-    risks.sort_by_key(|risk| !risk.kind.is_loss());
+    risks.order_by_key(|risk| !risk.kind.is_loss());
     risks
 }
 

@@ -22,19 +22,19 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_runtime::blocking::Blocking;
-use utoipa::ToSchema;
 
 use crate::errors::ApiError;
 use crate::services::{self, progress};
 use crate::serving::consistency::Read;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::{ErrorBody, ProgressEntry, RunEntry, ServiceEntry, UpdateStatus};
+use crate::types::{ProgressEntry, RunEntry, ServiceEntry, UpdateStatus};
 
 const REASONS_MAX: usize = 3;
 
 /// The cluster in brief.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Summary {
     /// Whether this node has heard a leader within the time of an election.
@@ -48,7 +48,8 @@ pub(crate) struct Summary {
 }
 
 /// A service without its spec.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ServiceSummary {
     #[serde(rename = "ID")]
@@ -83,7 +84,8 @@ pub(crate) struct ServiceSummary {
 }
 
 /// A task without its template.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct TaskSummary {
     #[serde(rename = "ID")]
@@ -98,7 +100,8 @@ pub(crate) struct TaskSummary {
 }
 
 /// What the tasks of all namespaces reserve on a node.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NodeSummary {
     #[serde(rename = "ID")]
@@ -107,9 +110,8 @@ pub(crate) struct NodeSummary {
 }
 
 /// Lists the services and tasks that the caller may see.
-#[utoipa::path(get, path = "/v1/summary", tag = "info", params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the cluster in brief", body = Summary),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/summary", tag = "info", params(("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "the cluster in brief", body = Summary))))]
 pub(crate) async fn summary(
     State(api): State<Api>,
     params: Params,

@@ -17,7 +17,6 @@ use swarm_model::node::Role;
 use swarm_model::traffic::AddressRange;
 use swarm_model::view::View;
 use swarm_network::floating::Standing;
-use utoipa::ToSchema;
 
 use crate::declarations::manifests;
 use crate::errors::{ApiError, OUTDATED};
@@ -25,7 +24,7 @@ use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params, Write};
 use crate::serving::{answer, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, Written};
+use crate::types::Written;
 
 /// Time limit for the answer of a node.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -34,7 +33,8 @@ const TRIES: usize = 4;
 const OUTSIDE: &str = "no reachable node with root has an Ethernet interface in its subnet";
 
 /// A floating address.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AddressEntry {
     /// The address.
@@ -54,7 +54,8 @@ pub struct AddressEntry {
 }
 
 /// New floating addresses.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct AddressRequest {
     /// An address, or a range like 192.168.1.50-192.168.1.59.
@@ -143,18 +144,16 @@ fn find(view: &View, wanted: AddressRange) -> Result<AddressRange, ApiError> {
 }
 
 /// Lists the floating addresses with their holders. This needs no quorum.
-#[utoipa::path(get, path = "/v1/addresses", tag = "networks",
-    responses((status = 200, description = "the addresses", body = [AddressEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/addresses", tag = "networks",
+    responses((status = 200, description = "the addresses", body = [AddressEntry]))))]
 pub(crate) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     Ok(answer::json(StatusCode::OK, &entries(&api, None).await))
 }
 
 /// Shows a floating address, or those of a range. This needs no quorum.
-#[utoipa::path(get, path = "/v1/addresses/{ref}", tag = "networks", params(("ref" = String, Path)),
-    responses((status = 200, description = "the addresses", body = [AddressEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/addresses/{ref}", tag = "networks", params(("ref" = String, Path)),
+    responses((status = 200, description = "the addresses", body = [AddressEntry]))))]
 pub(crate) async fn inspect(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -167,9 +166,8 @@ pub(crate) async fn inspect(
 }
 
 /// Adds floating addresses, if they are free and in the subnet of a node.
-#[utoipa::path(post, path = "/v1/addresses/create", tag = "networks", request_body = AddressRequest,
-    responses((status = 201, description = "created", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(post, path = "/v1/addresses/create", tag = "networks", request_body = AddressRequest,
+    responses((status = 201, description = "created", body = Written))))]
 pub(crate) async fn create(
     State(api): State<Api>,
     params: Params,
@@ -248,9 +246,9 @@ async fn assign(api: &Api, write: &Write) -> Option<String> {
 }
 
 /// Removes a floating address or a whole range, unless a Service uses it.
-#[utoipa::path(delete, path = "/v1/addresses/{ref}", tag = "networks", params(("ref" = String, Path)),
-    responses((status = 200, description = "removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/addresses/{ref}", tag = "networks",
+    params(("ref" = String, Path)),
+    responses((status = 200, description = "removed", body = Written))))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     Path(reference): Path<String>,

@@ -8,19 +8,19 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use swarm_gate::remote::checkup_messages::{Checkup, Question};
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 use swarm_network::control::PeerStatus;
-use utoipa::ToSchema;
 
 use crate::errors::ApiError;
 use crate::monitoring::checkup;
 use crate::serving::answer;
 use crate::serving::request::Params;
 use crate::state::Api;
-use crate::types::ErrorBody;
 
 /// Whether containers on this node can reach containers on another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum PathState {
     /// The other node is reachable.
@@ -34,7 +34,8 @@ pub enum PathState {
 }
 
 /// How the packets of containers travel to another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum PathVia {
     /// Straight to the other node's UDP port for networks.
@@ -49,17 +50,18 @@ pub enum PathVia {
 }
 
 /// The path to another node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct PathEntry {
     /// The other node.
     #[serde(rename = "NodeID")]
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub node_id: NodeId,
     /// Its host name.
     pub hostname: String,
     /// The address to which packets are sent on the direct path.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub address: Option<SocketAddr>,
     /// Whether the other node is reachable.
     pub state: PathState,
@@ -88,11 +90,10 @@ pub struct PathEntry {
 }
 
 /// Measures the paths to all other nodes. This takes at most two seconds.
-#[utoipa::path(get, path = "/v1/paths", tag = "networks",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/paths", tag = "networks",
     params(("node" = Option<String>, Query, description = "the node that measures; default: this one")),
     responses((status = 200, description = "the paths, sorted by host name; empty if the cluster has no networks",
-            body = [PathEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = [PathEntry]))))]
 pub(crate) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let (view, node) = (api.backend.view(), checkup::node(&api, &params)?);
     if view.networks().next().is_none() {
@@ -101,7 +102,7 @@ pub(crate) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let found = checkup::ask(&api, node, Question::Paths).await?;
     let mut paths: Vec<_> =
         found.paths.iter().map(|(node, peer)| entry(&view, *node, *peer, &found)).collect();
-    paths.sort_by(|a, b| (&a.hostname, a.node_id).cmp(&(&b.hostname, b.node_id)));
+    paths.order_by(|a, b| (&a.hostname, a.node_id).cmp(&(&b.hostname, b.node_id)));
     Ok(answer::json(StatusCode::OK, &paths))
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use swarm_gate::networks::taken_ports_of;
 use swarm_model::id::NodeId;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::port::{self, Port};
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::view::View;
@@ -34,7 +35,7 @@ pub(crate) fn chosen(view: &View, service: &Service) -> Vec<Port> {
     let tasks = view.tasks_of(service.id).filter(|task| task.holds_node());
     let ports = tasks.flat_map(|task| &task.status.ports);
     let by_place = ports.map(|port| ((port.target, port.protocol, port.published), *port));
-    by_place.collect::<BTreeMap<_, _>>().into_values().collect()
+    by_place.into_map().into_values().collect()
 }
 
 /// The nodes on which other programs occupy a port of `service`. `taken` maps each node to a text with one line

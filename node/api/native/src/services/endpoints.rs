@@ -7,6 +7,7 @@ use axum::response::Response;
 use swarm_control::task_name;
 use swarm_model::id::ServiceId;
 use swarm_model::node::Reachability;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
@@ -14,15 +15,14 @@ use crate::errors::ApiError;
 use crate::serving::consistency::Read;
 use crate::serving::request::Params;
 use crate::serving::resolve;
-use crate::types::{EndpointEntry, ErrorBody};
+use crate::types::EndpointEntry;
 
 /// Lists the published ports of a service's ready tasks.
-#[utoipa::path(get, path = "/v1/services/{ref}/endpoints", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/endpoints", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "the endpoints, sorted by slot and then in the template's port order",
-            body = [EndpointEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = [EndpointEntry]))))]
 pub(crate) async fn list(
     Path(reference): Path<String>,
     params: Params,
@@ -35,7 +35,7 @@ pub(crate) async fn list(
 
 fn of_service(view: &View, service: ServiceId) -> Vec<EndpointEntry> {
     let mut ready: Vec<_> = view.tasks_of(service).filter(|task| task.takes_work()).collect();
-    ready.sort_by_key(|task| (task.slot, task.id));
+    ready.order_by_key(|task| (task.slot, task.id));
     ready.into_iter().flat_map(|task| of_task(view, task)).collect()
 }
 

@@ -3,7 +3,6 @@
 use axum::extract::{Path, State};
 use axum::response::Response;
 use swarm_control::{Platforms, explain_with};
-use swarm_model::explanation::Explanation;
 use swarm_model::outcome::Kind;
 use swarm_runtime::blocking::Blocking;
 
@@ -12,14 +11,14 @@ use crate::serving::consistency::Read;
 use crate::serving::request::Params;
 use crate::serving::resolve;
 use crate::state::Api;
-use crate::types::ErrorBody;
+#[cfg(test)]
+use swarm_model::explanation::Explanation;
 
 /// Explains where tasks of a service can run. Shows each node's score, or the filter that rejects the node.
-#[utoipa::path(get, path = "/v1/services/{ref}/explain", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/explain", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, body = Explanation, description = "the explanation"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, body = Explanation, description = "the explanation"))))]
 pub(crate) async fn explain(
     State(api): State<Api>,
     Path(reference): Path<String>,

@@ -8,9 +8,6 @@ pub(crate) mod rebalance;
 pub(crate) mod runs;
 pub(crate) mod updates;
 
-use axum::extract::{Path, State};
-use axum::response::Response;
-use http::StatusCode;
 use swarm_access::webhooks::{Deed, bypassed};
 use swarm_control::Counts;
 use swarm_control::schedule::next_run;
@@ -18,6 +15,7 @@ use swarm_model::command::Op;
 use swarm_model::container::Network;
 use swarm_model::id::ServiceId;
 use swarm_model::labels::Labelled as _;
+use swarm_model::meta::Version;
 use swarm_model::normalization::check_hostname;
 use swarm_model::outcome::{Kind, Rejection};
 use swarm_model::port::Port;
@@ -31,15 +29,18 @@ use crate::errors::ApiError;
 use crate::images::image_pins;
 use crate::networks::published;
 use crate::objects::ask_for_newest;
+use crate::serving::call::Call;
 use crate::serving::change::Change;
 use crate::serving::consistency::Read;
 use crate::serving::filters::Filters;
-use crate::serving::guards::{IfRevision, IfVersion};
-use crate::serving::request::{GUARD, Json, JsonWithFields, Params, Write};
-use crate::serving::{answer, resolve, write_response};
+use crate::serving::request::JsonWithFields;
+use crate::serving::{resolve, write_response};
 use crate::state::Api;
-use crate::types::{ErrorBody, ServiceCounts, ServiceEntry, Written};
+use crate::types::{ServiceCounts, ServiceEntry, Written};
 use crate::warnings;
+
+#[cfg(test)]
+use crate::serving::guards::{IfRevision, IfVersion};
 
 /// Filters of the list; `name` and `id` match prefixes.
 const FILTERS: &[&str] = &["id", "label", "mode", "name"];
@@ -75,18 +76,13 @@ pub(super) fn entries<'v>(
 }
 
 /// Lists services.
-#[utoipa::path(get, path = "/v1/services", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services", tag = "services",
     params(("filters" = Option<String>, Query, description = "keys: id, label, mode, name"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by name", body = [ServiceEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn list(
-    State(api): State<Api>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    let filters = params.allow(&["filters", "stale"])?.text("filters");
-    Ok(read.answer(&matching(&api, &read, filters)?))
+    responses((status = 200, description = "by name", body = [ServiceEntry]))))]
+pub(super) async fn list(api: &Call, filters: Option<&str>) -> Result<Vec<ServiceEntry>, ApiError> {
+    let read = api.read().await?;
+    matching(api, &read, filters)
 }
 
 /// The services that match `filters`, in the order of the list.
@@ -114,19 +110,13 @@ pub(super) fn matching(
 }
 
 /// Shows one service.
-#[utoipa::path(get, path = "/v1/services/{ref}", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the service", body = ServiceEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn inspect(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    Ok(read.answer(&find(&api, &read, &reference)?))
+    responses((status = 200, description = "the service", body = ServiceEntry))))]
+pub(super) async fn inspect(api: &Call, reference: &str) -> Result<ServiceEntry, ApiError> {
+    let read = api.read().await?;
+    find(api, &read, reference)
 }
 
 /// The service that `reference` refers to.
@@ -209,87 +199,76 @@ fn invalid(error: SpecError) -> ApiError {
 }
 
 /// Creates a service. The response is sent when the service is committed, before its tasks start.
-#[utoipa::path(post, path = "/v1/services/create", tag = "services", request_body = ServiceSpec,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/create", tag = "services", request_body = ServiceSpec,
     params(IfRevision),
-    responses((status = 201, description = "created", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn create(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-    Json(spec): Json<ServiceSpec>,
-) -> Result<Response, ApiError> {
-    params.allow(&[GUARD])?;
-    let spec = declared(&api, &api.backend.view(), spec, None)?;
-    let (spec, fallbacks) = image_pins::pin(&api, spec, None).await?;
-    let write = write.after_registry(&api);
-    let spec = node_ids::complete(&api, spec, None).await?;
+    responses((status = 201, description = "created", body = Written))))]
+pub(super) async fn create(api: &Call, spec: ServiceSpec) -> Result<Written, ApiError> {
+    let write = api.write()?;
+    let spec = declared(api, &api.backend.view(), spec, None)?;
+    let (spec, fallbacks) = image_pins::pin(api, spec, None).await?;
+    let write = write.after_registry(api);
+    let spec = node_ids::complete(api, spec, None).await?;
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
     let (view, op) = (api.backend.view(), Op::CreateService { id, spec: Box::new(spec) });
-    let of_folders = Box::pin(existing_folders::record(&api, &write, &view, &op)).await?;
+    let of_folders = Box::pin(existing_folders::record(api, &write, &view, &op)).await?;
     let applied = api.propose(&write, op).await?;
     let mut answer = write_response::of(&applied, id);
     answer.warnings.extend(of_folders);
-    warnings::add(&api, None, &mut answer).await;
+    warnings::add(api, None, &mut answer).await;
     answer.warnings.extend(fallbacks);
-    Ok(answer::json(StatusCode::CREATED, &answer))
+    Ok(answer)
 }
 
 /// Updates a service. `Failover` and `IPv4OnlyPorts` keep their values if they are omitted.
-#[utoipa::path(post, path = "/v1/services/{ref}/update", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/update", tag = "services",
     request_body = ServiceSpec,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfVersion, IfRevision),
-    responses((status = 200, description = "updated", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "updated", body = Written))))]
 pub(super) async fn update(
-    State(api): State<Api>,
-    change: Change,
-    params: Params,
-    JsonWithFields(mut spec, fields): JsonWithFields<ServiceSpec>,
-) -> Result<Response, ApiError> {
-    let version = params.allow(&["version", GUARD])?.version()?;
+    api: &Call,
+    reference: &str,
+    version: Option<Version>,
+    spec: JsonWithFields<ServiceSpec>,
+) -> Result<Written, ApiError> {
+    let change = Change::new(api, reference)?;
 
+    let JsonWithFields(mut spec, fields) = spec;
     let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
     if let Some(stored) = before.as_ref().map(|before| &before.spec) {
         fields.keep_if_omitted("Failover", &mut spec.failover, &stored.failover);
         fields.keep_if_omitted("IPv4OnlyPorts", &mut spec.ipv4_only_ports, &stored.ipv4_only_ports);
     }
-    let spec = declared(&api, &api.backend.view(), spec, before.as_deref())?;
-    let (spec, fallbacks) = image_pins::pin(&api, spec, before.as_deref()).await?;
+    let spec = declared(api, &api.backend.view(), spec, before.as_deref())?;
+    let (spec, fallbacks) = image_pins::pin(api, spec, before.as_deref()).await?;
     let change = change.after_registry();
-    let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
+    let spec = node_ids::complete(api, spec, Some(change.reference())).await?;
     let mut spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     if let Some(before) = &before {
         swarm_control::keep_order(&api.backend.view(), &before.spec, &mut spec);
-        let records = Box::pin(existing_folders::of_running(&api, before, &spec)).await;
-        Box::pin(existing_folders::commit(&api, change.write(), records)).await?;
+        let records = Box::pin(existing_folders::of_running(api, before, &spec)).await;
+        Box::pin(existing_folders::commit(api, change.write(), records)).await?;
     }
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };
     let mut answer = change.service(op).await?;
-    warnings::add(&api, before.as_deref(), &mut answer).await;
+    warnings::add(api, before.as_deref(), &mut answer).await;
     answer.warnings.extend(fallbacks);
-    Ok(answer::json(StatusCode::OK, &answer))
+    Ok(answer)
 }
 
 /// Removes a service: its tasks are stopped, then the service is deleted. The name can be used again at once.
-#[utoipa::path(delete, path = "/v1/services/{ref}", tag = "services",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/services/{ref}", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),
-    responses((status = 200, description = "being removed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn remove(
-    State(api): State<Api>,
-    change: Change,
-    params: Params,
-) -> Result<Response, ApiError> {
-    params.allow(&[GUARD])?;
+    responses((status = 200, description = "being removed", body = Written))))]
+pub(super) async fn remove(api: &Call, reference: &str) -> Result<Written, ApiError> {
+    let change = Change::new(api, reference)?;
     let before = api.backend.view();
     let mut done = change.service(|id| Op::RemoveService { id }).await?;
     done.warnings
-        .extend(done.id.parse().ok().and_then(|id| warnings::of_removal(&api, &before, id)));
+        .extend(done.id.parse().ok().and_then(|id| warnings::of_removal(api, &before, id)));
     let removed = done.id.parse().ok().and_then(|id: ServiceId| before.services.get(&id));
     done.warnings.extend(removed.and_then(|it| bypassed(&before, &it.spec.owner, Deed::Delete)));
-    Ok(answer::json(StatusCode::OK, &done))
+    Ok(done)
 }

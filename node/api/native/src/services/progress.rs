@@ -29,7 +29,7 @@ use crate::serving::consistency::Read;
 use crate::serving::request::{Params, VERSION};
 use crate::serving::{answer, resolve};
 use crate::state::Api;
-use crate::types::{ErrorBody, ProgressEntry, ProgressReason, ProgressState};
+use crate::types::{ProgressEntry, ProgressReason, ProgressState};
 
 /// The message that is sent if the progress has not been evaluated yet.
 const UNKNOWN: &str = "the state of its tasks is not known yet";
@@ -49,7 +49,7 @@ const MONITOR_MS_MAX: usize = 24 * 3600 * 1000;
 
 /// Reports whether a service is in its desired state, and if not, why not. Sends a line for each change, until the
 /// state is `done`, `failed` or `rolled_back`.
-#[utoipa::path(get, path = "/v1/services/{ref}/progress", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/progress", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("version" = Option<u64>, Query,
             description = "the `Version` in the answer to a change: wait for the update or the run that this \
@@ -61,8 +61,7 @@ const MONITOR_MS_MAX: usize = 24 * 3600 * 1000;
         ("monitor-ms" = Option<u64>, Query,
             description = "time for which every task has to run, 1000 by default")),
     responses((status = 200, description = "one state per line; after an error, the last line is an ErrorBody",
-            body = ProgressEntry, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = ProgressEntry, content_type = "application/x-ndjson"))))]
 pub(crate) async fn of_service(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -91,11 +90,10 @@ pub(crate) async fn of_service(
 
 /// Reports whether a node is drained, and if not, which tasks it still has and why. Sends a line for each change,
 /// until the state is `done` or `failed`.
-#[utoipa::path(get, path = "/v1/nodes/{ref}/progress", tag = "nodes",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/nodes/{ref}/progress", tag = "nodes",
     params(("ref" = String, Path, description = "id, host name, `self`, or unique prefix of the id")),
     responses((status = 200, description = "one state per line; after an error, the last line is an ErrorBody",
-            body = ProgressEntry, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = ProgressEntry, content_type = "application/x-ndjson"))))]
 pub(crate) async fn of_node(
     State(api): State<Api>,
     Path(reference): Path<String>,
@@ -111,13 +109,12 @@ pub(crate) async fn of_node(
 
 /// Reports whether the certificate authority (CA) was replaced, and if not, which nodes have no new certificate
 /// yet. Sends a line for each change, until the state is `done`.
-#[utoipa::path(get, path = "/v1/ca/progress", tag = "cluster",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/ca/progress", tag = "cluster",
     params(("number" = Option<u64>, Query,
         description = "the `Number` in the answer to the request that began the replacement; default: the newest \
             one")),
     responses((status = 200, description = "one state per line; after an error, the last line is an ErrorBody",
-            body = ProgressEntry, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = ProgressEntry, content_type = "application/x-ndjson"))))]
 pub(crate) async fn of_ca(
     State(api): State<Api>,
     params: Params,

@@ -10,22 +10,22 @@ use swarm_model::outcome::Done;
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::consistency::Read;
+#[cfg(test)]
 use crate::serving::guards::IfRevision;
 use crate::serving::request::{GUARD, Params, Write};
 use crate::state::Api;
-use crate::types::{ErrorBody, Move, Rebalanced};
+use crate::types::{Move, Rebalanced};
 
 /// Default number of moves.
 const MOVES: usize = 10;
 
 /// Moves tasks to other nodes, choosing the tasks that benefit most. Each replacement starts before the old task
 /// stops. The response is sent when the moves are committed, before the tasks have moved.
-#[utoipa::path(post, path = "/v1/rebalance", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/rebalance", tag = "services",
     params(("dry-run" = Option<bool>, Query, description = "only return the moves"),
         ("max-moves" = Option<u64>, Query, description = "maximum number of moves, 1 to 100; default 10"),
         IfRevision),
-    responses((status = 200, body = Rebalanced, description = "the moves"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, body = Rebalanced, description = "the moves"))))]
 pub(crate) async fn rebalance(
     State(api): State<Api>,
     params: Params,

@@ -20,10 +20,11 @@ use crate::errors::ApiError;
 use crate::serving::change::Change;
 use crate::serving::consistency::Read;
 use crate::serving::filters::Filters;
-use crate::serving::guards::IfRevision;
 use crate::serving::request::{GUARD, Params};
 use crate::serving::{answer, resolve};
-use crate::types::{ErrorBody, RunEntry, Written};
+use crate::types::RunEntry;
+#[cfg(test)]
+use crate::{serving::guards::IfRevision, types::Written};
 
 /// Data about a job's runs. The data is collected in one pass over the job's tasks.
 pub(crate) struct Tally {
@@ -78,13 +79,12 @@ pub(crate) fn check_zone(spec: &ServiceSpec) -> Result<(), SpecError> {
 }
 
 /// Lists the runs of a job, newest first.
-#[utoipa::path(get, path = "/v1/services/{ref}/runs", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/runs", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("filters" = Option<String>, Query, description = "key: state"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description =
-            "the active runs, and the last `Job.KeepRuns` ended ones", body = [RunEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            "the active runs, and the last `Job.KeepRuns` ended ones", body = [RunEntry]))))]
 pub(crate) async fn list(
     Path(reference): Path<String>,
     params: Params,
@@ -105,11 +105,10 @@ pub(crate) async fn list(
 
 /// Starts a run of a job. The response is sent when the run is committed, before its tasks start. In the list of
 /// runs, the new run is the one whose field `Began` equals the `Revision` in this response.
-#[utoipa::path(post, path = "/v1/services/{ref}/run", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),
-    responses((status = 200, description = "started", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "started", body = Written))))]
 pub(crate) async fn start(change: Change, params: Params) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;
     let done = change.service(|id| Op::StartRun { id }).await?;
@@ -117,12 +116,11 @@ pub(crate) async fn start(change: Change, params: Params) -> Result<Response, Ap
 }
 
 /// Stops a run of a job, or all active runs of the job. The tasks of these runs get their stop signal.
-#[utoipa::path(post, path = "/v1/services/{ref}/stop-run", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/stop-run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("run" = Option<u64>, Query, description = "number of the run; default: all active runs"),
         IfRevision),
-    responses((status = 200, description = "stopped", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "stopped", body = Written))))]
 pub(crate) async fn stop(change: Change, params: Params) -> Result<Response, ApiError> {
     let run = params.allow(&["run", GUARD])?.run()?;
     let done = change.service(|id| Op::StopRun { id, run }).await?;

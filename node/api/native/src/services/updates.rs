@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
@@ -11,20 +11,23 @@ use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::history::{Cause, SpecRecord};
 use swarm_model::meta::Version;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::outcome::Rejection;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::update::UpdateState;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
+use crate::serving::call::Call;
 use crate::serving::change::Change;
 use crate::serving::consistency::Read;
-use crate::serving::guards::{IfRevision, IfVersion};
 use crate::serving::request::{GUARD, Params};
 use crate::serving::{answer, resolve};
-use crate::state::Api;
-use crate::types::{Difference, ErrorBody, HistoryEntry, SpecDiff, UpdateStatus, Written};
+use crate::types::{Difference, HistoryEntry, SpecDiff, UpdateStatus, Written};
 use crate::warnings;
+
+#[cfg(test)]
+use crate::serving::guards::{IfRevision, IfVersion};
 
 /// The state of an update in Docker's terms.
 pub(crate) fn status(update: &UpdateState) -> UpdateStatus {
@@ -38,33 +41,31 @@ pub(crate) fn status(update: &UpdateState) -> UpdateStatus {
 
 /// Returns a service to an earlier spec. The response is sent when the rollback is committed. Then the tasks are
 /// replaced according to `RollbackConfig`.
-#[utoipa::path(post, path = "/v1/services/{ref}/rollback", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/rollback", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("to" = Option<u64>, Query, description =
             "a version of its history; default: the last earlier one that ran"),
         IfVersion, IfRevision),
-    responses((status = 200, description = "the rollback has started", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the rollback has started", body = Written))))]
 pub(crate) async fn rollback(
-    State(api): State<Api>,
-    change: Change,
-    params: Params,
-) -> Result<Response, ApiError> {
-    let version = params.allow(&["to", "version", GUARD])?.version()?;
-    let to = params.version_of("to")?;
+    api: &Call,
+    reference: &str,
+    version: Option<Version>,
+    to: Option<Version>,
+) -> Result<Written, ApiError> {
+    let change = Change::new(api, reference)?;
     let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
     let mut done = change.service(|id| Op::RollbackService { id, version, to }).await?;
-    warnings::add(&api, before.as_deref(), &mut done).await;
-    Ok(answer::json(StatusCode::OK, &done))
+    warnings::add(api, before.as_deref(), &mut done).await;
+    Ok(done)
 }
 
 /// Pauses or resumes a service's update.
-#[utoipa::path(post, path = "/v1/services/{ref}/pause", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/pause", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("paused" = Option<bool>, Query, description = "`false` resumes the update"),
         IfRevision),
-    responses((status = 200, description = "paused or resumed", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "paused or resumed", body = Written))))]
 pub(crate) async fn pause(change: Change, params: Params) -> Result<Response, ApiError> {
     let paused = params.allow(&["paused", GUARD])?.switch("paused")?.unwrap_or(true);
     let done = change.service(|id| Op::PauseUpdate { id, paused }).await?;
@@ -72,11 +73,10 @@ pub(crate) async fn pause(change: Change, params: Params) -> Result<Response, Ap
 }
 
 /// Promotes a successful canary, so that the other tasks are updated, too.
-#[utoipa::path(post, path = "/v1/services/{ref}/promote", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/promote", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),
-    responses((status = 200, description = "the update continues", body = Written),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "the update continues", body = Written))))]
 pub(crate) async fn promote(change: Change, params: Params) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;
     let done = change.service(|id| Op::PromoteUpdate { id }).await?;
@@ -84,11 +84,10 @@ pub(crate) async fn promote(change: Change, params: Params) -> Result<Response, 
 }
 
 /// Lists the current and earlier specs of a service, newest first.
-#[utoipa::path(get, path = "/v1/services/{ref}/history", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/history", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "at most ten specs", body = [HistoryEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "at most ten specs", body = [HistoryEntry]))))]
 pub(crate) async fn history(
     Path(reference): Path<String>,
     params: Params,
@@ -108,13 +107,12 @@ pub(crate) async fn history(
 }
 
 /// Shows the differences between two specs of a service, field by field.
-#[utoipa::path(get, path = "/v1/services/{ref}/diff", tag = "services",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/diff", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("from" = Option<u64>, Query, description = "a version of its history; default: the one before `to`"),
         ("to" = Option<u64>, Query, description = "another version; default: the current one"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "what differs", body = SpecDiff),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "what differs", body = SpecDiff))))]
 pub(crate) async fn diff(
     Path(reference): Path<String>,
     params: Params,
@@ -200,7 +198,7 @@ pub(crate) fn json_differences(from: Value, to: Value) -> Vec<Difference> {
         from: Some(old),
         to: None,
     }));
-    found.sort_by(|left, right| left.field.cmp(&right.field));
+    found.order_by(|left, right| left.field.cmp(&right.field));
     found
 }
 

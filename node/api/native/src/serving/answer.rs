@@ -3,16 +3,17 @@
 use std::convert::Infallible;
 
 use axum::body::{Body, Bytes};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use futures::future::BoxFuture;
-use futures::stream::poll_fn;
-use futures::{Stream, StreamExt};
+use futures::stream::{BoxStream, poll_fn};
+use futures::{Stream, StreamExt, TryStreamExt as _};
 use http::{HeaderValue, StatusCode, header};
 use serde::Serialize;
 use swarm_gate::audit::AuditResult;
 use tokio_util::sync::CancellationToken;
 
 use crate::errors::ApiError;
+use crate::types::ErrorBody;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const JSON_LINES: HeaderValue = HeaderValue::from_static("application/x-ndjson");
@@ -42,29 +43,72 @@ pub(crate) fn written_json(body: &'static str) -> Response {
     response
 }
 
-/// Streams one line per value, until the stream ends, the client disconnects or the daemon stops. An error becomes
-/// the last line.
-pub(crate) fn lines<T, S>(values: S, ending: &CancellationToken) -> Response
-where
-    T: Serialize,
-    S: Stream<Item = Result<T, ApiError>> + Send + 'static,
-{
-    let chunks = values
-        .ready_chunks(LINES_AT_ONCE)
-        .map(|values| {
+pub(crate) fn ok<T: Serialize>(value: T) -> Response {
+    json(StatusCode::OK, &value)
+}
+
+pub(crate) fn created<T: Serialize>(value: T) -> Response {
+    json(StatusCode::CREATED, &value)
+}
+
+pub(crate) fn no_content((): ()) -> Response {
+    StatusCode::NO_CONTENT.into_response()
+}
+
+pub(crate) fn tar(archive: Body) -> Response {
+    ([(header::CONTENT_TYPE, "application/x-tar")], archive).into_response()
+}
+
+pub(crate) fn sized((size, body): (u64, Body)) -> Response {
+    ([(header::CONTENT_LENGTH, size)], body).into_response()
+}
+
+/// A stream of values. An error is its last item.
+pub struct Lines<T>(pub BoxStream<'static, Result<T, ErrorBody>>);
+
+impl<T> std::fmt::Debug for Lines<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Lines")
+    }
+}
+
+impl<T> Lines<T> {
+    pub(super) fn new(
+        values: impl Stream<Item = Result<T, ApiError>> + Send + 'static,
+        ending: &CancellationToken,
+    ) -> Self {
+        Self(
+            values
+                .map_err(|error| error.body())
+                .take_until(ending.clone().cancelled_owned())
+                .boxed(),
+        )
+    }
+}
+
+impl<T: Serialize + 'static> Lines<T> {
+    /// A response with one line for each item.
+    pub(crate) fn respond(self) -> Response {
+        let chunks = self.0.ready_chunks(LINES_AT_ONCE).map(|values| {
             let mut chunk = Vec::new();
             for value in values {
                 match value {
                     Ok(value) => append(&mut chunk, &value),
-                    Err(error) => append(&mut chunk, &error.body()),
+                    Err(error) => append(&mut chunk, &error),
                 }
             }
             Ok::<_, Infallible>(Bytes::from(chunk))
-        })
-        .take_until(ending.clone().cancelled_owned());
-    let mut response = Response::new(Body::from_stream(chunks));
-    response.headers_mut().insert(header::CONTENT_TYPE, JSON_LINES);
-    response
+        });
+        ([(header::CONTENT_TYPE, JSON_LINES)], Body::from_stream(chunks)).into_response()
+    }
+}
+
+/// Streams one line per value, until the stream ends, the client disconnects or the daemon stops.
+pub(crate) fn lines<T: Serialize + 'static>(
+    values: impl Stream<Item = Result<T, ApiError>> + Send + 'static,
+    ending: &CancellationToken,
+) -> Response {
+    Lines::new(values, ending).respond()
 }
 
 /// `body`, which fails when `ended` completes. A regular end would make a truncated archive look complete.

@@ -10,6 +10,7 @@ use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::outcome::Kind;
 use swarm_model::view::View;
 
+use super::call::Call;
 use super::request::Write;
 use super::{resolve, write_response};
 use crate::errors::ApiError;
@@ -36,6 +37,10 @@ impl FromRequestParts<Api> for Change {
 }
 
 impl Change {
+    pub(crate) fn new(call: &Call, reference: &str) -> Result<Self, ApiError> {
+        Ok(Self { api: Api::clone(call), reference: reference.to_owned(), write: call.write()? })
+    }
+
     /// See [`Write::after_registry`].
     pub(crate) fn after_registry(self) -> Self {
         Self { write: self.write.after_registry(&self.api), ..self }

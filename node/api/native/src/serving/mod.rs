@@ -3,11 +3,13 @@
 pub(crate) mod answer;
 pub(crate) mod archives;
 pub(crate) mod audit;
+pub(crate) mod call;
 pub(crate) mod change;
 pub(crate) mod connection;
 pub(crate) mod consistency;
 pub(crate) mod dialect;
 pub(crate) mod filters;
+#[cfg(test)]
 pub(crate) mod guards;
 pub(crate) mod headers;
 mod locked;

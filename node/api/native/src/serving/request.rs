@@ -72,26 +72,35 @@ impl FromRequestParts<Api> for Write {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
-        let caller = api.backend.actor();
-        let request = match parts.headers.get(IDEMPOTENCY_KEY) {
-            None => RequestId::from_raw(api.backend.draw_id()),
-            Some(key) => key
-                .to_str()
-                .ok()
-                .and_then(|key| Some(api.backend.request_id(key.parse().ok()?)))
-                .ok_or_else(|| {
-                    ApiError::invalid(
-                        "header Idempotency-Key: the value must be 25 characters of 0-9 and a-z",
-                    )
-                })?,
-        };
-        let params = Params::from_request_parts(parts, api).await?;
-        let if_revision = params.revision_of(GUARD)?;
-        Ok(Self { caller, request, deadline: api.write_deadline(), if_revision })
+        let request = request_id(api, &parts.headers)?;
+        Ok(Self::new(
+            api,
+            request,
+            Params::from_request_parts(parts, api).await?.revision_of(GUARD)?,
+        ))
     }
 }
 
+/// The id that a client has given to its request.
+pub(super) fn request_id(api: &Api, headers: &HeaderMap) -> Parsed<RequestId> {
+    let Some(key) = headers.get(IDEMPOTENCY_KEY) else { return Ok(None) };
+    let key = key.to_str().ok().and_then(|key| key.parse().ok()).ok_or_else(|| {
+        ApiError::invalid("header Idempotency-Key: the value must be 25 characters of 0-9 and a-z")
+    })?;
+    Ok(Some(api.backend.request_id(key)))
+}
+
 impl Write {
+    /// A write that starts now.
+    pub(crate) fn new(
+        api: &Api,
+        request: Option<RequestId>,
+        if_revision: Option<Revision>,
+    ) -> Self {
+        let request = request.unwrap_or_else(|| RequestId::from_raw(api.backend.draw_id()));
+        Self { caller: api.backend.actor(), request, deadline: api.write_deadline(), if_revision }
+    }
+
     /// The same write with a new deadline: time spent on registry requests does not count.
     pub(crate) fn after_registry(self, api: &Api) -> Self {
         Self { deadline: api.write_deadline(), ..self }
@@ -110,15 +119,15 @@ impl<T: DeserializeOwned, const MAX: usize> FromRequest<Api> for Json<T, MAX> {
     }
 }
 
-/// The names of the outermost fields in a body.
+/// The names of the outermost fields in a body. A typed value has no names, and omits nothing.
 #[derive(Debug)]
-pub(crate) struct Fields(Vec<String>);
+pub(crate) struct Fields(Option<Vec<String>>);
 
 impl Fields {
     /// Sets `value` to `stored` if the body omits the field `name`. A client that is older than a field then does
     /// not reset it.
     pub(crate) fn keep_if_omitted<T: Clone>(&self, name: &str, value: &mut T, stored: &T) {
-        if !self.0.iter().any(|given| given == name) {
+        if self.0.as_ref().is_some_and(|names| !names.iter().any(|given| given == name)) {
             value.clone_from(stored);
         }
     }
@@ -126,18 +135,26 @@ impl Fields {
 
 /// Like [`Json`], for a route that tells an omitted field from one with its default value.
 #[derive(Debug)]
-pub(crate) struct JsonWithFields<T, const MAX: usize = BODY_MAX>(pub(crate) T, pub(crate) Fields);
+pub struct JsonWithFields<T, const MAX: usize = BODY_MAX>(pub(crate) T, pub(crate) Fields);
 
 impl<T: DeserializeOwned, const MAX: usize> FromRequest<Api> for JsonWithFields<T, MAX> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _api: &Api) -> Result<Self, ApiError> {
-        let (parts, body) = request.into_parts();
-        let announced = parts.headers.get(header::CONTENT_LENGTH);
-        let announced = announced.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-        let bytes = read(body, announced, MAX).await?;
-        let parsed = json::strict_with_names(&bytes);
-        parsed.map(|(value, names)| Self(value, Fields(names))).map_err(|error| {
+        Payload::of(request).with_fields().await
+    }
+}
+
+impl<T> From<T> for JsonWithFields<T> {
+    fn from(value: T) -> Self {
+        Self(value, Fields(None))
+    }
+}
+
+impl<T: DeserializeOwned, const MAX: usize> JsonWithFields<T, MAX> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, ApiError> {
+        let parsed = json::strict_with_names(bytes);
+        parsed.map(|(value, names)| Self(value, Fields(Some(names)))).map_err(|error| {
             ApiError::invalid(match error.classify() {
                 serde_json::error::Category::Eof if bytes.is_empty() => {
                     "the request needs a JSON body".to_owned()
@@ -145,6 +162,41 @@ impl<T: DeserializeOwned, const MAX: usize> FromRequest<Api> for JsonWithFields<
                 _ => format!("the request's body: {error}"),
             })
         })
+    }
+}
+
+/// The body of a request, with the head that describes it.
+#[derive(Debug)]
+pub(crate) struct Payload {
+    pub(crate) head: Parts,
+    body: Body,
+}
+
+impl Payload {
+    pub(super) fn of(request: Request) -> Self {
+        let (head, body) = request.into_parts();
+        Self { head, body }
+    }
+
+    pub(crate) fn take(&mut self) -> Body {
+        std::mem::take(&mut self.body)
+    }
+
+    /// The whole body, which may have `most` bytes.
+    pub(crate) async fn bytes(&mut self, most: usize) -> Result<axum::body::Bytes, ApiError> {
+        let announced = self.head.headers.get(header::CONTENT_LENGTH);
+        let announced = announced.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+        read(self.take(), announced, most).await
+    }
+
+    pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, ApiError> {
+        Ok(self.with_fields::<T, BODY_MAX>().await?.0)
+    }
+
+    pub(crate) async fn with_fields<T: DeserializeOwned, const MAX: usize>(
+        &mut self,
+    ) -> Result<JsonWithFields<T, MAX>, ApiError> {
+        JsonWithFields::parse(&self.bytes(MAX).await?)
     }
 }
 
@@ -237,6 +289,11 @@ impl Params {
         })
     }
 
+    /// A switch that is off if it is missing.
+    pub(crate) fn flag(&self, key: &str) -> Result<bool, ApiError> {
+        Ok(self.switch(key)?.unwrap_or(false))
+    }
+
     /// The version on which a change is based.
     pub(crate) fn version(&self) -> Parsed<Version> {
         self.version_of(VERSION)
@@ -253,7 +310,7 @@ impl Params {
     }
 
     /// The revision in parameter `key`.
-    fn revision_of(&self, key: &str) -> Parsed<Revision> {
+    pub(super) fn revision_of(&self, key: &str) -> Parsed<Revision> {
         self.parse(key, "a revision", |text| text.parse().ok().map(Revision))
     }
 

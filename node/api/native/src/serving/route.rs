@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
-use axum::extract::Request;
+use axum::extract::{FromRequestParts as _, Path, Request};
 use axum::handler::Handler;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::Method;
 use swarm_access::Need;
 
+use super::call::Call;
+use super::request::{Params, Payload};
+use crate::errors::ApiError;
 use crate::state::Api;
 
 /// One route.
@@ -71,4 +75,35 @@ pub(crate) fn post<T>(path: &str, need: Need, handler: impl Function<T>) -> Rout
 
 pub(crate) fn delete<T>(path: &str, need: Need, handler: impl Function<T>) -> Route {
     route(Method::DELETE, path, need, erased(handler))
+}
+
+/// Parses the variable part of a path, a query and a body, runs an operation, and makes its response.
+type Operation =
+    dyn for<'a> Fn(&'a Call, &'a str, &'a Params, &'a mut Payload) -> Answer<'a> + Send + Sync;
+type Answer<'a> = BoxFuture<'a, Result<Response, ApiError>>;
+
+/// The route of an operation. `known` are the parameters of its query.
+pub(crate) fn of_operation(
+    method: Method,
+    path: &str,
+    known: &'static [&'static str],
+    need: Need,
+    operation: Arc<Operation>,
+) -> Route {
+    let has_variable = path.contains('{');
+    let handler = move |request, api: Api| {
+        let (operation, mut body) = (operation.clone(), Payload::of(request));
+        let answer = async move {
+            let mut variable = String::new();
+            if has_variable {
+                let path = Path::from_request_parts(&mut body.head, &api).await;
+                Path(variable) = path.map_err(|error| ApiError::invalid(error.to_string()))?;
+            }
+            let query = Params::from_request_parts(&mut body.head, &api).await?;
+            let call = Call::of_request(api, &body.head.headers, query.allow(known)?);
+            operation(&call, &variable, &query, &mut body).await.map(|response| call.mark(response))
+        };
+        answer.map(|answer| answer.into_response()).boxed()
+    };
+    route(method, path, need, Arc::new(handler))
 }

@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use swarm_gate::api_socket::BindError;
 use swarm_gate::audit::AuditLog;
 use swarm_gate::autolock::hub::AskHub;
+use swarm_gate::backend::Backend;
 use swarm_gate::frontend::{Frontend, Locked, Serving};
 use swarm_gate::{Gate, api_socket as socket};
 use swarm_net::task::TaskGroup;
@@ -94,10 +95,10 @@ impl Server {
 
     /// Serves until the server is closed or `tasks` is shut down. Then the socket files are removed and streams
     /// end. If a pending request cannot be completed in time, its client is told to retry.
-    pub async fn run(self, gate: Gate, tasks: TaskGroup) {
+    pub async fn run(self, node: Arc<dyn Backend>, tasks: TaskGroup) {
         let Self { sockets, page, closing } = self;
-        let is_witness = gate.is_witness();
-        let mut native = Native::new(gate, closing.clone(), tasks.clone());
+        let mut native = Native::new(node, &closing, tasks.clone());
+        let is_witness = native.gate().is_witness();
         sockets.iter().filter_map(|it| it.translator.as_deref()).for_each(|it| native.start(it));
         let facts = native.backend().facts();
         let samples = native.api().disk_writes.clone().run(native.backend().clone());
@@ -240,13 +241,18 @@ impl Frontend for Apis {
         swarm_kube::traffic::meaning
     }
 
-    fn serve(&self, path: &Path, gate: Gate, tasks: &TaskGroup) -> Result<Serving, BindError> {
+    fn serve(
+        &self,
+        path: &Path,
+        node: Arc<dyn Backend>,
+        tasks: &TaskGroup,
+    ) -> Result<Serving, BindError> {
         let mut server = Server { page: self.1, ..Server::bind(path)? };
-        if !gate.is_witness() {
+        if !Gate::new(node.clone()).is_witness() {
             self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));
         }
         let (paths, closing) = (server.paths(), server.closing());
-        tasks.spawn("api", server.run(gate, tasks.clone()));
+        tasks.spawn("api", server.run(node, tasks.clone()));
         Ok(Serving { paths, close: async move { closing.close().await }.boxed() })
     }
 }

@@ -17,7 +17,7 @@ use serde_json::json;
 use swarm_access::Action;
 use swarm_access::resources::{GET, SITE_PROXY, SITES};
 use swarm_federation::commands;
-use swarm_federation::link::{Links, Membership};
+use swarm_federation::link::Links;
 use swarm_fleet::LOCAL;
 use swarm_gate::Seat;
 use swarm_gate::audit::AuditResult;
@@ -65,7 +65,7 @@ pub(crate) async fn answer(
         is_change || percent::decode(uri.path()).split('/').any(|it| SENSITIVE.contains(&it));
     *request.uri_mut() = uri;
     // A site also answers under its own name, so that a client can insist on reaching it and no other cluster.
-    let own = Membership::of(&native.api().federation.host().view());
+    let own = native.api().federation.membership();
     if site.as_str() == LOCAL || own.is_some_and(|it| it.name == site) {
         return served.route(native, dialect, request).await;
     }

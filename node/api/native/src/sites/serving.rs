@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
-use swarm_federation::{commands, tenants};
+use swarm_federation::commands;
 use swarm_gate::{Gate, api_socket};
 use swarm_link::Stream;
 use tokio::net::UnixStream;
@@ -64,8 +64,7 @@ async fn of_hub(served: Served, native: Native, stream: Stream) {
 /// Listens at `path` once the cluster is a hub. Docker's client cannot add a prefix on a socket, so a header names
 /// the site. On the usual socket, a client that drops the header would act on the hub itself.
 async fn socket(served: Served, path: PathBuf) {
-    let mut views = served.native.api().federation.host().views();
-    if views.wait_for(|it| tenants::is_hub(it)).await.is_err() {
+    if !served.native.api().federation.becomes_hub().await {
         return;
     }
     let listener = match api_socket::bind(&path) {

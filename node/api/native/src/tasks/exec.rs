@@ -1,21 +1,15 @@
 //! `/v1/tasks/{ref}/exec`: runs an additional program in a running task. `/v1/tasks/{ref}/attach`: connects to
 //! the task's own program.
 
-use axum::extract::{Path, Request, State};
-use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use swarm_gate::remote::request::{EnterAsk, ExecAsk, Reach};
 use swarm_model::id::TaskId;
 use swarm_runtime::chunk::Size;
 use swarm_runtime::{Entrance, Errand, ExecRequest};
-use utoipa::ToSchema;
 
-use super::session::Client;
 use crate::errors::ApiError;
-use crate::serving::consistency::Read;
-use crate::serving::request::Params;
-use crate::state::Api;
-use crate::types::ErrorBody;
+use crate::serving::call::Call;
+use crate::tasks::session::{Session, Slot};
 
 /// Size limit for all arguments and variables.
 const WORDS_MAX: usize = 256 << 10;
@@ -23,7 +17,8 @@ const WORDS_MAX: usize = 256 << 10;
 const OWN_PREFIX: &str = "SWARM_";
 
 /// The program to run in a task.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub struct ExecSpec {
     /// Program and arguments.
@@ -93,50 +88,39 @@ impl ExecSpec {
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
 /// follows the response.
-#[utoipa::path(post, path = "/v1/tasks/{ref}/exec", tag = "tasks", request_body = ExecSpec,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/tasks/{ref}/exec", tag = "tasks", request_body = ExecSpec,
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn exec(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-    request: Request,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    let (client, spec) = Client::asking::<ExecSpec>(request, &api).await?;
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"))))]
+pub(crate) async fn exec(api: &Call, reference: &str, spec: ExecSpec) -> Result<Session, ApiError> {
+    let read = api.read_unmarked().await?;
+
     let ask = spec.into_reach()?;
-    client.open_and_forward(&api, &read, &reference, ask).await
+    Slot::reserve(api)?.open(api, &read, reference, ask).await
 }
 
 /// Attaches to the input and output of a task whose container has the label `swarm.stdin`.
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
 /// follows the response.
-#[utoipa::path(post, path = "/v1/tasks/{ref}/attach", tag = "tasks",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/tasks/{ref}/attach", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("container" = Option<String>, Query, description = "a container of a pod"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"))))]
 pub(crate) async fn attach_to_task(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-    request: Request,
-) -> Result<Response, ApiError> {
-    params.allow(&["container", "stale"])?;
-    let client = Client::of(&mut request.into_parts().0, &api)?;
-    let entrance = params
-        .text("container")
-        .map_or(Entrance::Console, |it| Entrance::ConsoleOf { name: it.to_owned() });
+    api: &Call,
+    reference: &str,
+    container: Option<&str>,
+) -> Result<Session, ApiError> {
+    let read = api.read_unmarked().await?;
+
+    let entrance =
+        container.map_or(Entrance::Console, |it| Entrance::ConsoleOf { name: it.to_owned() });
     let ask = |task| Reach::Enter(EnterAsk { task, entrance });
-    client.open_and_forward(&api, &read, &reference, ask).await
+    Slot::reserve(api)?.open(api, &read, reference, ask).await
 }
 
 #[cfg(test)]

@@ -5,27 +5,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use axum::extract::{Path, Request, State};
-use axum::response::Response;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarm_control::task_name;
 use swarm_gate::remote::request::{ForwardAsk, Reach};
 use swarm_model::node::Reachability;
 use swarm_model::node_name::NodeName;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
 use swarm_runtime::chunk::Chunk;
 use tokio::time::{sleep, timeout};
 
-use super::session::{self, Client};
+use super::session;
 use crate::errors::ApiError;
-use crate::serving::consistency::Read;
+use crate::serving::call::Call;
 use crate::serving::request::Params;
 use crate::serving::resolve;
 use crate::state::Api;
-use crate::types::ErrorBody;
+use crate::tasks::session::{Session, Slot};
 
 /// Maximum number of a service's tasks that are tried for one connection.
 const TRIES_MAX: usize = 5;
@@ -35,8 +34,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// first gets the connection.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-fn port(params: &Params) -> Result<u16, ApiError> {
-    let port = params.allow(&["port", "stale"])?.text("port").and_then(|text| text.parse().ok());
+pub(crate) fn port(params: &Params) -> Result<u16, ApiError> {
+    let port = params.text("port").and_then(|text| text.parse().ok());
     port.filter(|port| *port > 0).ok_or_else(|| {
         ApiError::invalid("the parameter `port` is missing or invalid: give a port from 1 to 65535")
     })
@@ -46,22 +45,19 @@ fn port(params: &Params) -> Result<u16, ApiError> {
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
 /// follows the response.
-#[utoipa::path(post, path = "/v1/services/{ref}/forward", tag = "services",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/forward", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("port" = u16, Query, description = "port on which the task listens"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"))))]
 pub(crate) async fn to_service(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let port = port(&params)?;
-    let client = Client::of(&mut request.into_parts().0, &api)?;
-    let service = read.found(resolve::service(&read.view, &reference))?;
+    api: &Call,
+    reference: &str,
+    port: u16,
+) -> Result<Session, ApiError> {
+    let read = api.read_unmarked().await?;
+    let slot = Slot::reserve(api)?;
+    let service = read.found(resolve::service(&read.view, reference))?;
     let takes = |task: &&Arc<Task>| task.takes_work();
     let mut running: Vec<_> = read.view.tasks_of(service.id).filter(takes).collect();
     if running.is_empty() {
@@ -69,17 +65,17 @@ pub(crate) async fn to_service(
         let hint = format!("`swarm service ps {name}` shows the reason");
         return Err(ApiError::conflict(format!("service {name} has no ready task: {hint}")));
     }
-    running.sort_by_key(|task| task.slot);
+    running.order_by_key(|task| task.slot);
     let turn = api.turn.fetch_add(1, Ordering::Relaxed) % running.len();
     running.rotate_left(turn);
     let node = |task: &Task| task.node.and_then(|node| read.view.nodes.get(&node));
-    running.sort_by_key(|task| {
+    running.order_by_key(|task| {
         node(task).is_none_or(|node| node.status.reachability == Reachability::Down)
     });
     let tries = running.into_iter().take(TRIES_MAX);
-    let tries = tries.map(|task| connect(&api, &read.view, task, port));
+    let tries = tries.map(|task| connect(api, &read.view, task, port));
     match first(tries).await {
-        Ok((stream, place)) => Ok(client.forward(&api, stream, place)),
+        Ok((stream, place)) => Ok(slot.session(api, stream, place)),
         Err(refusals) => {
             let refusals: Vec<_> = refusals.into_iter().map(|error| error.message).collect();
             Err(ApiError::unavailable(refusals.join("; ")))
@@ -118,26 +114,19 @@ async fn first<T, E>(
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/reference/api.md describes the data that
 /// follows the response.
-#[utoipa::path(post, path = "/v1/tasks/{ref}/forward", tag = "tasks",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/tasks/{ref}/forward", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("port" = u16, Query, description = "port on which the task listens"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn to_task(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let port = port(&params)?;
-    let client = Client::of(&mut request.into_parts().0, &api)?;
-    let task = read.found(resolve::task(&read.view, &reference))?;
-    let task = session::running(&api, &read.view, task)?;
-    let (stream, place) = connect(&api, &read.view, task, port).await?;
-    Ok(client.forward(&api, stream, place))
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"))))]
+pub(crate) async fn to_task(api: &Call, reference: &str, port: u16) -> Result<Session, ApiError> {
+    let read = api.read_unmarked().await?;
+    let slot = Slot::reserve(api)?;
+    let task = read.found(resolve::task(&read.view, reference))?;
+    let task = session::running(api, &read.view, task)?;
+    let (stream, place) = connect(api, &read.view, task, port).await?;
+    Ok(slot.session(api, stream, place))
 }
 
 /// Connects to `port` of the task, and waits at most [`PATIENCE`] until the task has accepted the connection.

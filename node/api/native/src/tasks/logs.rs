@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Path, State};
-use axum::response::Response;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream, SelectAll};
 use swarm_gate::{Pass, Views};
@@ -21,11 +19,12 @@ use tokio::time::sleep;
 
 use super::node_log_stream::NodeLogStream;
 use crate::errors::ApiError;
+use crate::serving::answer::Lines;
+use crate::serving::call::Call;
 use crate::serving::consistency::Read;
 use crate::serving::request::Params;
-use crate::serving::{answer, resolve};
-use crate::state::Api;
-use crate::types::{ErrorBody, LogEntry};
+use crate::serving::resolve;
+use crate::types::LogEntry;
 
 /// Maximum number of services in one stream.
 const SERVICES_MAX: usize = 200;
@@ -35,27 +34,31 @@ const WINDOW: Duration = Duration::from_millis(300);
 /// How long a line may take to reach the client. When following, new lines are read every 100 ms and then merged.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
 
-/// The lines that a request asks for. `others` are the further parameters of its route.
-pub(crate) fn query(
-    params: &Params,
-    now: Timestamp,
-    others: &[&str],
-) -> Result<LogQuery, ApiError> {
-    params.allow(&[&["follow", "since", "stale", "tail", "until"], others].concat())?;
-    if params.text("search").is_some_and(|it| it.len() > SEARCH_MAX) {
-        return Err(ApiError::invalid(format!(
-            "parameter search: the text is longer than {SEARCH_MAX} bytes"
-        )));
-    }
-    let until = params.time("until")?;
-    let follow = params.switch("follow")?.unwrap_or(false);
+/// The lines that a request asks for.
+pub(crate) fn query(params: &Params) -> Result<LogQuery, ApiError> {
+    let (since, until) = (params.time("since")?, params.time("until")?);
     Ok(LogQuery {
-        since: params.time("since")?,
+        since,
         until,
         tail: params.tail()?,
         container: None,
-        follow: follow && until.is_none_or(|until| until > now),
+        follow: params.flag("follow")?,
     })
+}
+
+/// The text that a request looks for.
+pub(crate) fn search(params: &Params) -> Result<Option<&str>, ApiError> {
+    match params.text("search") {
+        Some(text) if text.len() > SEARCH_MAX => Err(ApiError::invalid(format!(
+            "parameter search: the text is longer than {SEARCH_MAX} bytes"
+        ))),
+        text => Ok(text),
+    }
+}
+
+/// A query whose end has passed does not follow.
+pub(crate) fn as_of(query: LogQuery, now: Timestamp) -> LogQuery {
+    LogQuery { follow: query.follow && query.until.is_none_or(|until| until > now), ..query }
 }
 
 /// In follow mode, ends `lines` at the time `until`.
@@ -71,7 +74,7 @@ pub(crate) fn in_time(
 }
 
 /// Streams the output of a service's tasks, including earlier tasks.
-#[utoipa::path(get, path = "/v1/services/{ref}/logs", tag = "logs",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/logs", tag = "logs",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("follow" = Option<bool>, Query,
             description = "continue until `until`, including tasks that start later"),
@@ -81,50 +84,49 @@ pub(crate) fn in_time(
         ("search" = Option<String>, Query, description = "only lines that contain this text, in any case"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "one entry per line, plus one for each unreadable node",
-            body = LogEntry, content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = LogEntry, content_type = "application/x-ndjson"))))]
 pub(crate) async fn of_service(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    let query = query(&params, api.backend.now(), &["search"])?;
-    let service = read.found(resolve::service(&read.view, &reference))?.id;
-    Ok(stream_of(&api, &read, [service].into(), query, params.text("search")))
+    api: &Call,
+    reference: &str,
+    wanted: LogQuery,
+    search: Option<&str>,
+) -> Result<Lines<LogEntry>, ApiError> {
+    let read = api.read().await?;
+    let service = read.found(resolve::service(&read.view, reference))?.id;
+    Ok(stream_of(api, &read, [service].into(), wanted, search))
 }
 
 /// Streams the output of several services, such as those of a stack.
-#[utoipa::path(get, path = "/v1/logs", tag = "logs",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/logs", tag = "logs",
     params(("service" = Vec<String>, Query, description = "id, name, or unique prefix of the id"),
         ("follow" = Option<bool>, Query), ("since" = Option<String>, Query), ("until" = Option<String>, Query),
         ("tail" = Option<String>, Query), ("search" = Option<String>, Query), ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "as for one service", body = LogEntry,
-            content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            content_type = "application/x-ndjson"))))]
 pub(crate) async fn of_services(
-    State(api): State<Api>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    let (query, named) =
-        (query(&params, api.backend.now(), &["search", "service"])?, params.texts("service"));
+    api: &Call,
+    named: Vec<&str>,
+    wanted: LogQuery,
+    search: Option<&str>,
+) -> Result<Lines<LogEntry>, ApiError> {
+    let read = api.read().await?;
     if !(1..=SERVICES_MAX).contains(&named.len()) {
         return Err(ApiError::invalid(format!(
             "parameter service: name 1 to {SERVICES_MAX} services"
         )));
     }
     let services = named.into_iter().map(|it| Ok(resolve::service(&read.view, it)?.id));
-    Ok(stream_of(&api, &read, read.found(services.collect())?, query, params.text("search")))
+    Ok(stream_of(api, &read, read.found(services.collect())?, wanted, search))
 }
 
 fn stream_of(
-    api: &Api,
+    api: &Call,
     read: &Read,
     services: BTreeSet<ServiceId>,
     query: LogQuery,
     search: Option<&str>,
-) -> Response {
+) -> Lines<LogEntry> {
+    let query = as_of(query, api.backend.now());
     let tasks = services.iter().flat_map(|it| read.view.tasks_of(*it));
     let placed = tasks.filter_map(|task| Some((task.id, task.node?)));
     let placed: Vec<_> = placed.collect();
@@ -143,11 +145,11 @@ fn stream_of(
     } else {
         merged
     };
-    read.mark(answer::lines(in_time(lines, query, api.backend.now()).map(Ok), &api.ending))
+    api.lines(in_time(lines, query, api.backend.now()).map(Ok))
 }
 
 /// Streams the output of one task.
-#[utoipa::path(get, path = "/v1/tasks/{ref}/logs", tag = "logs",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/tasks/{ref}/logs", tag = "logs",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("container" = Option<String>, Query, description = "a container of a pod"),
@@ -159,18 +161,20 @@ fn stream_of(
         ("search" = Option<String>, Query, description = "only lines that contain this text, in any case"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "one entry per line", body = LogEntry,
-            content_type = "application/x-ndjson"),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            content_type = "application/x-ndjson"))))]
 pub(crate) async fn of_task(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
+    api: &Call,
+    reference: &str,
+    wanted: LogQuery,
+    container: Option<&str>,
+    previous: bool,
+    search: Option<&str>,
+) -> Result<Lines<LogEntry>, ApiError> {
+    let read = api.read().await?;
     let now = api.backend.now();
-    let mut query = query(&params, now, &["container", "previous", "search"])?;
-    let task = read.found(resolve::task(&read.view, &reference))?;
-    match (params.text("container"), params.switch("previous")?.unwrap_or(false)) {
+    let mut query = as_of(wanted, now);
+    let task = read.found(resolve::task(&read.view, reference))?;
+    match (container, previous) {
         (Some(name), previous) => query = of_run(task, name, previous, query)?,
         (None, true) => {
             return Err(ApiError::invalid("parameter previous needs the parameter container"));
@@ -178,8 +182,8 @@ pub(crate) async fn of_task(
         (None, false) => {}
     }
     let placed = task.node.map(|node| (task.id, node)).into_iter().collect();
-    let lines = merged(&api.backend, placed, query, params.text("search"));
-    Ok(read.mark(answer::lines(in_time(lines, query, now).map(Ok), &api.ending)))
+    let lines = merged(&api.backend, placed, query, search);
+    Ok(api.lines(in_time(lines, query, now).map(Ok)))
 }
 
 /// Merges the log lines of the tasks in `placed` in chronological order.

@@ -10,28 +10,28 @@ pub(crate) mod session;
 pub(crate) mod task_removal;
 pub(crate) mod terminal;
 pub(crate) mod top;
+pub(crate) mod upgrade;
 mod websocket_chunks;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use axum::response::Response;
 use swarm_control::{Summaries, TaskSummary, task_name};
 use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::labels::Labelled as _;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
+use crate::serving::call::Call;
 use crate::serving::consistency::Read;
 use crate::serving::filters::{Filters, Words};
-use crate::serving::request::Params;
 use crate::serving::resolve;
 use crate::state::Api;
-use crate::types::{ErrorBody, Outlook, TaskEntry};
+use crate::types::{Outlook, TaskEntry};
 
 /// Filters of the list; `name` and `id` match prefixes. `service` and `node` take a name, an id, or a prefix of an
 /// id. If `node` matches several nodes, all of them are selected.
@@ -99,20 +99,15 @@ pub(super) fn services(view: &View, filters: &Filters) -> Result<BTreeSet<Servic
 }
 
 /// Lists tasks.
-#[utoipa::path(get, path = "/v1/tasks", tag = "tasks",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/tasks", tag = "tasks",
     params(("filters" = Option<String>, Query,
             description = "keys: desired-state, id, label, name, node, service"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "the tasks, sorted by service and slot, newest first",
-            body = [TaskEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn list(
-    State(api): State<Api>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    let filters = params.allow(&["filters", "stale"])?.text("filters");
-    Ok(read.answer(&matching(&api, &read, filters)?))
+            body = [TaskEntry]))))]
+pub(super) async fn list(api: &Call, filters: Option<&str>) -> Result<Vec<TaskEntry>, ApiError> {
+    let read = api.read().await?;
+    matching(api, &read, filters)
 }
 
 /// The tasks that match `filters`, in the order of the list.
@@ -150,7 +145,7 @@ pub(super) fn matching(
     let found = candidates.iter().filter(wanted);
     let found = found.map(|task| entry(view, summaries.of(task)));
     let mut found: Vec<_> = found.filter(|entry| states.admit(&entry.task.desired)).collect();
-    found.sort_by(|a, b| {
+    found.order_by(|a, b| {
         let place = |entry: &TaskEntry| (entry.task.service, entry.task.slot);
         let age = |entry: &TaskEntry| (entry.task.meta.created_at, entry.task.id);
         let by_name = a.service_name.cmp(&b.service_name);
@@ -165,20 +160,14 @@ fn labelled(view: &View, filters: &Filters, task: &Task) -> bool {
 }
 
 /// Shows one task.
-#[utoipa::path(get, path = "/v1/tasks/{ref}", tag = "tasks",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/tasks/{ref}", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the task", body = TaskEntry),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn inspect(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["stale"])?;
-    Ok(read.answer(&find(&api, &read, &reference)?))
+    responses((status = 200, description = "the task", body = TaskEntry))))]
+pub(super) async fn inspect(api: &Call, reference: &str) -> Result<TaskEntry, ApiError> {
+    let read = api.read().await?;
+    find(api, &read, reference)
 }
 
 /// The task that `reference` refers to.

@@ -2,9 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use axum::extract::{Path, State};
-use axum::response::Response;
-use http::StatusCode;
 use swarm_gate::backend::{Applied, ProposeError};
 use swarm_model::command::Op;
 use swarm_model::id::{RequestId, TaskId};
@@ -16,39 +13,35 @@ use swarm_model::task::Task;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
+use crate::serving::call::Call;
 use crate::serving::request::{Params, Write};
-use crate::serving::{answer, resolve};
+use crate::serving::resolve;
 use crate::state::Api;
-use crate::types::ErrorBody;
 
 /// Maximum number of attempts. The request is evaluated again if the service or its tasks change in the meantime.
 const ATTEMPTS: u128 = 16;
 
 /// Stops a task, so that a new task takes its slot. This does not count as a restart. The response is sent before
 /// the task has ended.
-#[utoipa::path(post, path = "/v1/tasks/{ref}/replace", tag = "tasks",
+#[cfg_attr(test, utoipa::path(post, path = "/v1/tasks/{ref}/replace", tag = "tasks",
     params(("ref" = String, Path, description = "id, unique prefix of the id, or name like web.1"),
         ("keep-available" = Option<bool>, Query,
             description = "answer 409 if fewer ready tasks than MinAvailable would be left"),
         ("force" = Option<bool>, Query,
             description = "count the task as ended if its node is down"),
         ("dry-run" = Option<bool>, Query, description = "only check the request")),
-    responses((status = 200, description = "false if the task was already stopping or has ended", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "false if the task was already stopping or has ended", body = bool))))]
 pub(crate) async fn replace(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    write: Write,
-) -> Result<Response, ApiError> {
-    let params = params.allow(&["dry-run", "force", "keep-available"])?;
-    let is_dry = params.switch("dry-run")?.unwrap_or(false);
-    let keeps_available = params.switch("keep-available")?.unwrap_or(false);
-    let id = api.settle(&reference, |view| Ok(resolve::task(view, &reference)?.id)).await?;
-    let is_forced = params.switch("force")?.unwrap_or(false) && !is_dry;
-    let is_changed = is_forced && write_off(&api, &write, id).await?
-        || give_up(&api, &write, id, keeps_available, is_dry).await?;
-    Ok(answer::json(StatusCode::OK, &is_changed))
+    api: &Call,
+    reference: &str,
+    how: Replacement,
+) -> Result<bool, ApiError> {
+    let write = api.write()?;
+    let Replacement { is_dry, is_forced, keeps_available } = how;
+    let id = api.settle(reference, |view| Ok(resolve::task(view, reference)?.id)).await?;
+    let is_changed = is_forced && !is_dry && write_off(api, &write, id).await?
+        || give_up(api, &write, id, keeps_available, is_dry).await?;
+    Ok(is_changed)
 }
 
 /// Counts the task `id` as ended, so that its slot no longer waits for it. Returns `false` unless the task's node
@@ -147,4 +140,23 @@ fn check_minimum(view: &View, task: &Task) -> Result<(), ApiError> {
         return Err(ApiError::conflict(message));
     }
     Ok(())
+}
+
+/// How a task is replaced.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Replacement {
+    /// Only checks.
+    pub is_dry: bool,
+    /// Also gives up a task whose node does not answer.
+    pub is_forced: bool,
+    /// Refuses if too few tasks would stay available.
+    pub keeps_available: bool,
+}
+
+impl Replacement {
+    pub(crate) fn of(query: &Params) -> Result<Self, ApiError> {
+        let [is_dry, is_forced, keeps] =
+            ["dry-run", "force", "keep-available"].map(|key| query.flag(key));
+        Ok(Self { is_dry: is_dry?, is_forced: is_forced?, keeps_available: keeps? })
+    }
 }

@@ -1,8 +1,8 @@
-//! A session with a task over an upgraded connection: forwards chunks between the client and the task's node until
+//! A session with a task: forwards chunks between the client and the task's node until
 //! either side disconnects.
 //!
 //! A chunk is one message of the session, such as input or output of a program. This module only acts on the chunk
-//! that ends the session. After the 101 response, the connection no longer carries HTTP.
+//! that ends the session.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -10,14 +10,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use axum::body::Body;
-use axum::extract::{FromRequest as _, Request};
-use axum::response::Response;
-use http::request::Parts;
-use http::{HeaderValue, StatusCode, header};
-use hyper::upgrade::{OnUpgrade, Upgraded};
-use hyper_util::rt::TokioIo;
-use serde::de::DeserializeOwned;
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_gate::remote::PING;
@@ -31,115 +25,100 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, Ended};
-use tokio::io::Interest;
+use tokio::io::{Interest, ReadHalf, WriteHalf};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{interval, sleep};
 
 use super::websocket_chunks;
-use crate::errors::ApiError;
+use crate::errors::{ApiError, Refusal, refusal};
 use crate::serving::consistency::Read;
-use crate::serving::request::Json;
 use crate::serving::resolve;
 use crate::state::Api;
-use crate::{tasks, websocket};
-
-/// The protocol of the upgraded connection.
-pub const PROTOCOL: &str = "swarm-chunks";
+use crate::tasks;
 
 /// Exit code of a session whose other end was lost.
 const LOST: u8 = 5;
 
-/// A client whose connection is about to be upgraded.
+/// One of the sessions that this node, and one caller, may have open.
 #[derive(Debug)]
-pub(crate) struct Client {
-    upgrade: OnUpgrade,
-    slot: (OwnedSemaphorePermit, Option<Seat>),
-    /// The value of `Sec-WebSocket-Accept`, if the client speaks WebSocket.
-    proof: Option<HeaderValue>,
+pub(crate) struct Slot {
+    _of_node: OwnedSemaphorePermit,
+    _of_caller: Option<Seat>,
 }
 
-impl Client {
-    /// Accepts a request to upgrade the connection, like [`Self::of`], and also parses the request's JSON body.
-    pub(crate) async fn asking<T: DeserializeOwned>(
-        request: Request,
-        api: &Api,
-    ) -> Result<(Self, T), ApiError> {
-        let (mut parts, body) = request.into_parts();
-        let client = Self::of(&mut parts, api)?;
-        let Json(asked): Json<_> =
-            Json::from_request(Request::from_parts(parts, body), api).await?;
-        Ok((client, asked))
-    }
-
-    /// Accepts a request to upgrade the connection, and reserves one of this node's session slots for it.
-    pub(crate) fn of(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
-        let asked = parts.headers.get(header::UPGRADE);
-        let asked = asked.is_some_and(|protocol| protocol.as_bytes() == PROTOCOL.as_bytes());
-        let upgrade = parts.extensions.remove::<OnUpgrade>().filter(|_upgrade| asked);
-        let upgrade = upgrade.ok_or_else(|| {
-            let needs = format!("Connection: Upgrade and Upgrade: {PROTOCOL}");
-            ApiError::invalid(format!("the request needs the headers {needs}"))
-        })?;
-        Self::new(upgrade, None, api)
-    }
-
-    /// Like [`Self::of`], for a WebSocket.
-    pub(crate) fn of_websocket(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
-        let proof = websocket::proof(&parts.headers).map_err(ApiError::invalid)?;
-        let asked = websocket::lists(&parts.headers, "upgrade", "websocket")
-            && websocket::lists(&parts.headers, "sec-websocket-protocol", PROTOCOL);
-        let upgrade =
-            parts.extensions.remove::<OnUpgrade>().filter(|_upgrade| asked).ok_or_else(|| {
-                ApiError::invalid(format!(
-                    "this route needs a WebSocket with the protocol {PROTOCOL}"
-                ))
-            })?;
-        Self::new(upgrade, Some(proof.try_into().expect("base64 is ASCII")), api)
-    }
-
-    fn new(upgrade: OnUpgrade, proof: Option<HeaderValue>, api: &Api) -> Result<Self, ApiError> {
+impl Slot {
+    pub(crate) fn reserve(api: &Api) -> Result<Self, ApiError> {
         let slot = Arc::clone(&api.sessions).try_acquire_owned().map_err(|_full| {
             ApiError::unavailable(
                 "this node has too many open sessions with tasks: end some, or use another node",
             )
         })?;
         // One request of kubectl can open many sessions.
-        Ok(Self { upgrade, proof, slot: (slot, api.backend.seat().map_err(ApiError::too_many)?) })
+        Ok(Self { _of_node: slot, _of_caller: api.backend.seat().map_err(ApiError::too_many)? })
     }
 
     /// Starts a session with the task `reference`.
-    pub(crate) async fn open_and_forward(
+    pub(crate) async fn open(
         self,
         api: &Api,
         read: &Read,
         reference: &str,
         ask: impl FnOnce(TaskId) -> Reach,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Session, ApiError> {
         let task = read.found(resolve::task(&read.view, reference))?;
         let task = running(api, &read.view, task)?;
         let (stream, place) = reach(api, &read.view, task, ask(task.id)).await?;
-        Ok(self.forward(api, stream, place))
+        Ok(self.session(api, stream, place))
     }
 
-    /// Responds with status 101, and then forwards chunks. `place` names the node in messages to the client.
-    pub(crate) fn forward(self, api: &Api, stream: MessageStream, place: NodeName) -> Response {
-        let (ending, tasks) = (api.ending.clone(), api.tasks.clone());
-        let (backend, ended) = (Arc::clone(&api.backend), api.backend.ended());
-        let Self { upgrade, slot, proof } = self;
-        let is_websocket = proof.is_some();
-        tasks.spawn("session with a task", async move {
+    /// The session on `stream`. `place` names the node in messages to the client.
+    pub(crate) fn session(self, api: &Api, stream: MessageStream, place: NodeName) -> Session {
+        Session { api: api.clone(), slot: self, stream, place }
+    }
+}
+
+/// A session that has reached its node, and has no client yet.
+#[derive(Debug)]
+pub struct Session {
+    api: Api,
+    slot: Slot,
+    stream: MessageStream,
+    place: NodeName,
+}
+
+/// Sends to a session. The session stays open until this and its [`SessionOutput`] are dropped.
+pub type SessionInput = ChunkWriter<WriteHalf<UnixStream>>;
+/// Receives from a session.
+pub type SessionOutput = ChunkReader<ReadHalf<UnixStream>>;
+
+impl Session {
+    /// Makes the caller the client.
+    ///
+    /// # Errors
+    /// When the system has no free file descriptors.
+    pub fn connect(self) -> Result<(SessionInput, SessionOutput), Refusal> {
+        let pair = UnixStream::pair().map_err(|error| ApiError::internal(error.to_string()));
+        let (client, server) = pair.map_err(refusal)?;
+        self.serve(Box::pin(std::future::ready(Some((server, Bytes::new())))), false);
+        let (from, to) = tokio::io::split(client);
+        Ok((ChunkWriter::new(to), ChunkReader::new(from, &[])))
+    }
+
+    /// Forwards chunks in a task. `client` gives the socket, and the bytes that were read from it already.
+    pub(super) fn serve(
+        self,
+        client: BoxFuture<'static, Option<(UnixStream, Bytes)>>,
+        is_websocket: bool,
+    ) {
+        let Self { api, slot, stream, place } = self;
+        let (ending, backend, ended) =
+            (api.ending.clone(), api.backend.clone(), api.backend.ended());
+        api.tasks.spawn("session with a task", async move {
             let carried = async {
-                match upgrade.await {
-                    Ok(upgraded) => {
-                        let given_up = given_up(&backend, place.id);
-                        carry(upgraded, is_websocket, stream, &place, given_up).await;
-                    }
-                    Err(error) => {
-                        tracing::debug!(%error, "a client disconnected before the upgrade")
-                    }
-                }
+                let Some(client) = client.await else { return };
+                carry(client, is_websocket, stream, &place, given_up(&backend, place.id)).await;
             };
             tokio::select! {
                 _ = ending.run_until_cancelled(carried) => {}
@@ -147,17 +126,6 @@ impl Client {
             }
             drop(slot);
         });
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        let headers = response.headers_mut();
-        headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
-        headers.insert(header::UPGRADE, HeaderValue::from_static(PROTOCOL));
-        if let Some(proof) = proof {
-            headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
-            headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(PROTOCOL));
-            headers.insert(header::SEC_WEBSOCKET_ACCEPT, proof);
-        }
-        response
     }
 }
 
@@ -265,17 +233,12 @@ fn not_running(api: &Api, view: &View, task: &Task) -> ApiError {
 }
 
 async fn carry(
-    upgraded: Upgraded,
+    (client, read): (UnixStream, Bytes),
     is_websocket: bool,
     stream: MessageStream,
     place: &NodeName,
     given_up: impl Future<Output = ()>,
 ) {
-    let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else {
-        tracing::warn!("an API connection is not a socket");
-        return;
-    };
-    let (client, read) = (parts.io.into_inner(), parts.read_buf);
     if !is_websocket {
         Box::pin(carry_chunks(client, &read, stream, place, given_up)).await;
     } else if let Ok((outer, inner)) = UnixStream::pair() {

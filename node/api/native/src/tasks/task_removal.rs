@@ -1,8 +1,5 @@
 //! `DELETE /v1/tasks/{ref}`: removes an ended task from the history of its job.
 
-use axum::extract::{Path, State};
-use axum::response::Response;
-use http::StatusCode;
 use swarm_gate::backend::{Applied, ProposeError};
 use swarm_model::command::Op;
 use swarm_model::id::RequestId;
@@ -13,49 +10,41 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
 use crate::errors::ApiError;
-use crate::serving::request::{Params, Write};
-use crate::serving::{answer, resolve};
-use crate::state::Api;
-use crate::types::ErrorBody;
+use crate::serving::call::Call;
+use crate::serving::resolve;
 
 /// Maximum number of attempts. The request is evaluated again if the task or the leader changes in the meantime.
 const ATTEMPTS: u128 = 8;
 
 /// Removes an ended task of a job, with its output. The run keeps its numbers of successes and failures.
-#[utoipa::path(delete, path = "/v1/tasks/{ref}", tag = "tasks", operation_id = "remove_task",
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/tasks/{ref}", tag = "tasks", operation_id = "remove_task",
     params(("ref" = String, Path, description = "id, unique prefix of the id, or name like batch.run3.7"),
         ("dry-run" = Option<bool>, Query, description = "only check the request")),
-    responses((status = 200, description = "false if the task was already being removed", body = bool),
-        (status = "default", description = "failed", body = ErrorBody)))]
-pub(crate) async fn remove(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    write: Write,
-) -> Result<Response, ApiError> {
-    let is_dry = params.allow(&["dry-run"])?.switch("dry-run")?.unwrap_or(false);
-    let id = api.settle(&reference, |view| Ok(resolve::task(view, &reference)?.id)).await?;
-    let changed = |is_changed: bool| Ok(answer::json(StatusCode::OK, &is_changed));
+    responses((status = 200, description = "false if the task was already being removed", body = bool))))]
+pub(crate) async fn remove(api: &Call, reference: &str, is_dry: bool) -> Result<bool, ApiError> {
+    let write = api.write()?;
+    let id = api.settle(reference, |view| Ok(resolve::task(view, reference)?.id)).await?;
+
     let desired = DesiredState::Remove;
     for attempt in 0..ATTEMPTS {
         // Ignore a failure: if there is no majority, proposing the change will report that.
         api.barrier().await.ok();
         let view = api.backend.view();
         let Some(task) = view.tasks.get(&id).filter(|task| task.desired < desired) else {
-            return changed(false);
+            return Ok(false);
         };
         if let Some(reason) = why_needed(&view, task) {
             return Err(ApiError::conflict(format!("task {id} cannot be removed: {reason}")));
         }
         if is_dry {
-            return changed(true);
+            return Ok(true);
         }
         let changes = vec![Change::SetDesired { task: id, version: task.meta.version, desired }];
         let op = Op::ApplyPlan { term: api.backend.consensus().term, base: view.revision, changes };
         // The cluster remembers the result of a request id, so each attempt needs its own id.
         let request = RequestId::from_raw(write.request.raw().wrapping_add(attempt));
         match api.try_propose(&write, request, op).await {
-            Ok(Applied { done: Done::Plan { applied: 1.., .. }, .. }) => return changed(true),
+            Ok(Applied { done: Done::Plan { applied: 1.., .. }, .. }) => return Ok(true),
             Ok(_) | Err(ProposeError::Rejected(Rejection::StaleTerm { .. })) => {}
             Err(error) => return Err(api.refused(error)),
         }

@@ -2,37 +2,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::extract::{Path, State};
-use axum::response::Response;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_gate::remote::top::{Busy, TASKS_MAX, TaskTop};
 use swarm_model::id::{NodeId, TaskId};
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
-use utoipa::ToSchema;
 
 use super::session;
 use crate::errors::ApiError;
-use crate::serving::consistency::Read;
+use crate::serving::call::Call;
 use crate::serving::filters::Filters;
-use crate::serving::request::Params;
 use crate::serving::resolve;
 use crate::state::Api;
 use crate::tasks;
-use crate::types::ErrorBody;
 
 /// The processes of one task.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TopEntry {
     /// The task.
     #[serde(rename = "ID")]
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub task: TaskId,
     /// The task's name, like `web.1`.
     pub name: String,
@@ -40,7 +37,7 @@ pub struct TopEntry {
     pub node: String,
     /// Its node's id.
     #[serde(rename = "NodeID")]
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub node_id: NodeId,
     /// Why the task's processes are unknown or incomplete.
     #[serde(default)]
@@ -50,7 +47,8 @@ pub struct TopEntry {
 }
 
 /// One process.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TopProcess {
     /// The process id on the task's node.
@@ -91,19 +89,18 @@ impl From<Busy> for TopProcess {
 }
 
 /// Shows the processes of all running tasks.
-#[utoipa::path(get, path = "/v1/top", tag = "tasks",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/top", tag = "tasks",
     params(("filters" = Option<String>, Query, description = "keys: node, service"),
         ("processes" = Option<bool>, Query, description = "false lists only the tasks"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "sorted by service and slot; an incomplete entry has the field Error",
-            body = [TopEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = [TopEntry]))))]
 pub(crate) async fn of_all(
-    State(api): State<Api>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    let filters = params.allow(&["filters", "processes", "stale"])?.text("filters");
+    api: &Call,
+    filters: Option<&str>,
+    with_processes: bool,
+) -> Result<Vec<TopEntry>, ApiError> {
+    let read = api.read().await?;
     let filters = Filters::parse(filters, &["node", "service"])?;
     let (view, this) = (&read.view, api.backend.node_id());
     let services = read.found(tasks::services(view, &filters))?;
@@ -116,47 +113,43 @@ pub(crate) async fn of_all(
             && (nodes.is_empty() || task.node.is_some_and(|node| nodes.contains(&node)))
     };
     let running = running(view.tasks.values().map(AsRef::as_ref).filter(wanted));
-    Ok(read.answer(&entries(&api, &params, &read.view, running).await?))
+    entries(api, with_processes, &read.view, running).await
 }
 
 /// Shows the processes of the running tasks of a service.
-#[utoipa::path(get, path = "/v1/services/{ref}/top", tag = "tasks",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/services/{ref}/top", tag = "tasks",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("processes" = Option<bool>, Query, description = "false lists only the tasks"),
         ("stale" = Option<bool>, Query)),
     responses((status = 200, description = "sorted by slot; an incomplete entry has the field Error",
-            body = [TopEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+            body = [TopEntry]))))]
 pub(crate) async fn of_service(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["processes", "stale"])?;
-    let service = read.found(resolve::service(&read.view, &reference))?;
+    api: &Call,
+    reference: &str,
+    with_processes: bool,
+) -> Result<Vec<TopEntry>, ApiError> {
+    let read = api.read().await?;
+    let service = read.found(resolve::service(&read.view, reference))?;
     let running = running(read.view.tasks_of(service.id).map(AsRef::as_ref));
-    Ok(read.answer(&entries(&api, &params, &read.view, running).await?))
+    entries(api, with_processes, &read.view, running).await
 }
 
 /// Shows the processes of one running task.
-#[utoipa::path(get, path = "/v1/tasks/{ref}/top", tag = "tasks",
+#[cfg_attr(test, utoipa::path(get, path = "/v1/tasks/{ref}/top", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("processes" = Option<bool>, Query, description = "false lists only the tasks"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "a single entry", body = [TopEntry]),
-        (status = "default", description = "failed", body = ErrorBody)))]
+    responses((status = 200, description = "a single entry", body = [TopEntry]))))]
 pub(crate) async fn of_task(
-    State(api): State<Api>,
-    Path(reference): Path<String>,
-    params: Params,
-    read: Read,
-) -> Result<Response, ApiError> {
-    params.allow(&["processes", "stale"])?;
-    let task = read.found(resolve::task(&read.view, &reference))?;
-    let task = session::running(&api, &read.view, task)?;
-    Ok(read.answer(&entries(&api, &params, &read.view, vec![task]).await?))
+    api: &Call,
+    reference: &str,
+    with_processes: bool,
+) -> Result<Vec<TopEntry>, ApiError> {
+    let read = api.read().await?;
+    let task = read.found(resolve::task(&read.view, reference))?;
+    let task = session::running(api, &read.view, task)?;
+    entries(api, with_processes, &read.view, vec![task]).await
 }
 
 fn running<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
@@ -166,7 +159,7 @@ fn running<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
 /// The processes of `tasks`, sorted by service and slot. Their nodes are queried concurrently.
 async fn entries(
     api: &Api,
-    params: &Params,
+    with_processes: bool,
     view: &View,
     tasks: Vec<&Task>,
 ) -> Result<Vec<TopEntry>, ApiError> {
@@ -183,13 +176,13 @@ async fn entries(
             by_node.entry(node).or_default().push(task);
         }
     }
-    let with_processes = params.switch("processes")?.unwrap_or(true);
+
     let node_names = NodeNames::of(view);
     let asked = by_node
         .into_iter()
         .map(|(node, tasks)| of_node(api, view, &node_names, node, tasks, with_processes));
     let mut all = join_all(asked).await.concat();
-    all.sort_by_cached_key(|entry| place_of(view, entry));
+    all.order_by_key(|entry| place_of(view, entry));
     Ok(all)
 }
 
@@ -215,7 +208,7 @@ async fn of_node(
         Ok(told) => (told, "its node has no such task".to_owned()),
         Err(error) => (Vec::new(), error.to_string()),
     };
-    let mut told: BTreeMap<_, _> = told.into_iter().map(|top| (top.task, top)).collect();
+    let mut told = told.into_iter().map(|top| (top.task, top)).into_map();
     let entry = |task: &Task| {
         let (processes, error) = match told.remove(&task.id) {
             Some(TaskTop { processes, error, .. }) => (processes, error),

@@ -1,7 +1,6 @@
 //! Accounts, credentials, roles and grants as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::access::{CredentialKind, Rule};
 use swarm_model::id::{AccountId, CredentialId, GrantId};
@@ -9,7 +8,8 @@ use swarm_model::namespace::Namespace;
 use swarm_model::units::Timestamp;
 
 /// A user or a service account.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AccountEntry {
     /// Its id.
@@ -22,7 +22,8 @@ pub struct AccountEntry {
 }
 
 /// Creates an account.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AccountRequest {
     /// `user:NAME` or `account:NAMESPACE/NAME`.
@@ -30,7 +31,8 @@ pub struct AccountRequest {
 }
 
 /// A credential, without its digest.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CredentialEntry {
     /// Its id.
@@ -57,7 +59,8 @@ pub struct CredentialEntry {
 }
 
 /// Registers a credential. The client draws the secret, and keeps it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CredentialRequest {
     /// The account, which is created if it is missing; default: the caller's.
@@ -79,7 +82,8 @@ pub struct CredentialRequest {
 }
 
 /// Exchanges an invitation for a token or a key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RedeemRequest {
     /// The secret of the invitation.
@@ -94,7 +98,8 @@ pub struct RedeemRequest {
 }
 
 /// A role.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RoleEntry {
     /// Its name.
@@ -109,7 +114,8 @@ pub struct RoleEntry {
 }
 
 /// Creates or replaces a role.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RoleRequest {
     /// Its name.
@@ -122,7 +128,8 @@ pub struct RoleRequest {
 }
 
 /// A grant.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct GrantEntry {
     /// Its id.
@@ -147,7 +154,8 @@ pub struct GrantEntry {
 }
 
 /// Adds a grant.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct GrantRequest {
     /// `user:NAME`, `account:NAMESPACE/NAME` or `group:socket`.
@@ -166,7 +174,8 @@ pub struct GrantRequest {
 }
 
 /// Whether an action is allowed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Verdict {
     /// The decision.
@@ -176,7 +185,8 @@ pub struct Verdict {
 }
 
 /// The caller of a request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Identity {
     /// The account, or the local user.

@@ -8,10 +8,10 @@ use swarm_model::alert::{AlertRule, AlertSeverity, AlertSilence, ChannelKind};
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 /// A silence that is in force.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SilenceEntry {
     /// The name of its service or node; empty if it covers everything.
@@ -23,7 +23,8 @@ pub struct SilenceEntry {
 }
 
 /// Sets or ends a silence. Without a service and a node, the silence covers all objects.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SilenceRequest {
     /// The name or id of a service.
@@ -40,7 +41,8 @@ pub struct SilenceRequest {
 }
 
 /// A rule with the settings in force.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AlertRuleEntry {
     /// The rule.
@@ -58,7 +60,8 @@ pub struct AlertRuleEntry {
 }
 
 /// A channel, without its URL.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ChannelEntry {
     /// Its name.
@@ -76,7 +79,8 @@ pub struct ChannelEntry {
 }
 
 /// A new channel.
-#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ChannelRequest {
     /// Its name.
@@ -104,7 +108,8 @@ impl fmt::Debug for ChannelRequest {
 }
 
 /// Whether a client has stored its backup.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupResult {
     /// Why it has not; empty after a success.

@@ -1,7 +1,6 @@
 //! The request and the response of `/v1/apply` as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_manifest::native::Declared;
 use swarm_model::balancer::BalancerSpec;
@@ -17,7 +16,8 @@ use swarm_model::volume::VolumeSpec;
 use super::Difference;
 
 /// The declared objects. Services may refer to configs and secrets by name.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApplyRequest {
     /// Configs.
@@ -73,7 +73,8 @@ fn of_kind<S: Declaration>(objects: &[ObjectSpec]) -> Vec<S> {
 }
 
 /// The changes that were made, or that a dry run would make.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ApplyAnswer {
     /// The revision of the change. If nothing changed, this is the revision of the state that the request was
@@ -88,7 +89,8 @@ pub struct ApplyAnswer {
 }
 
 /// The result for one object.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AppliedObject {
     /// `service`, `config` and so on.
@@ -107,7 +109,8 @@ pub struct AppliedObject {
 }
 
 /// The change of an object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum ObjectChange {
     /// The object did not exist.
@@ -124,7 +127,8 @@ pub enum ObjectChange {
 }
 
 /// Kubernetes manifests to apply or delete.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ManifestRequest {
     /// The files.
@@ -136,7 +140,8 @@ pub struct ManifestRequest {
 }
 
 /// A file of Kubernetes objects.
-#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ManifestFile {
     /// The name for messages.

@@ -5,10 +5,10 @@ pub use swarm_gate::remote::backups::{BackupRun, RestorePoint, RestorePoints};
 use swarm_model::backup::BackupMode;
 use swarm_model::id::ObjectId;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 /// The age of scheduled backups.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupStatus {
     /// The instant up to which the data of all nodes are saved.
@@ -20,7 +20,8 @@ pub struct BackupStatus {
 }
 
 /// The settings of scheduled backups. In a change, a field without a value stays as it is.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackupSettings {
     /// A node, `another-node`, the absolute path of a directory, or `s3://BUCKET/PATH`. Empty turns the backups
@@ -71,7 +72,8 @@ impl std::fmt::Debug for BackupSettings {
 }
 
 /// The password of present or former backups.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupPassword {
     /// The directory with their repositories. That of a default policy has stars.
@@ -91,7 +93,8 @@ impl std::fmt::Debug for BackupPassword {
 }
 
 /// A request for a snapshot.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SnapshotRequest {
     /// Its name; by default the time.
@@ -101,7 +104,8 @@ pub struct SnapshotRequest {
 }
 
 /// A request for a restore. Without any field: the lost data, or else the only data, as they were last saved.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestoreRequest {
     /// The latest acceptable instant.
@@ -127,7 +131,8 @@ pub struct RestoreRequest {
 }
 
 /// A restore that has begun.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Restoring {
     /// One transfer for each node's data: see `/v1/transfers/{id}`.

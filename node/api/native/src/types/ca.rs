@@ -1,13 +1,13 @@
 //! The cluster's certificate authority as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::id::NodeId;
 use swarm_model::node::Reachability;
 
 /// The cluster's certificate authority (CA).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CaStatus {
     /// Its certificate in PEM format.
@@ -21,7 +21,8 @@ pub struct CaStatus {
 }
 
 /// A node with a certificate of an earlier CA.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CaNode {
     /// The node.

@@ -10,10 +10,10 @@ use swarm_model::name::Name;
 use swarm_model::task::TaskStatus;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 /// A container of this node: either a standalone container, or the container of a service's task.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerEntry {
     /// For a standalone container, the id of its job; for any other container, the id of its task.
@@ -53,12 +53,13 @@ pub struct ContainerEntry {
     /// How many times the restart policy has restarted the container since a user last started it.
     pub restarts: u32,
     /// The addresses of the running container, by network name.
-    #[schema(value_type = BTreeMap<String, String>)]
+    #[cfg_attr(test, schema(value_type = BTreeMap<String, String>))]
     pub addresses: BTreeMap<String, Ipv4Addr>,
 }
 
 /// The state of a container.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum ContainerState {
     /// Its program has never run.
@@ -86,7 +87,8 @@ impl ContainerState {
 }
 
 /// A new standalone container.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerRequest {
     /// The container's name, which must be unique among the services and containers of the cluster. If unset, the
@@ -98,7 +100,8 @@ pub struct ContainerRequest {
 }
 
 /// How a container's program ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerEnd {
     /// The exit code, as a shell shows it.
@@ -106,24 +109,26 @@ pub struct ContainerEnd {
 }
 
 /// A file of a container that differs from its image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FileChange {
     /// Its absolute path.
     pub path: String,
     /// `added`, `modified` or `deleted`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub kind: ChangeKind,
 }
 
 /// A request to create an image from the files of a container.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CommitRequest {
     /// The image's name. If unset, the image has no name.
     pub name: Option<String>,
     /// The image's `Cmd`, `Env` and so on. If unset, they are taken from the container's image.
-    #[schema(value_type = Option<Object>)]
+    #[cfg_attr(test, schema(value_type = Option<Object>))]
     pub config: Option<serde_json::Value>,
     /// Dockerfile instructions that change the image's `Config`, like `ENV A=1`.
     pub changes: Vec<String>,

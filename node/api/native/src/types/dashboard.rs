@@ -1,13 +1,13 @@
 //! The port and the links of the dashboard as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// On the node's socket, POST opens the dashboard's port and returns its address, and DELETE closes it.
 pub const DASHBOARD_PATH: &str = "/swarm/dashboard";
 
 /// The secret part of a link to the dashboard.
-#[derive(Serialize, Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 #[expect(missing_debug_implementations, reason = "the code must not reach the log")]
 pub struct DashboardLink {

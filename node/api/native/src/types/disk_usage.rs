@@ -1,10 +1,10 @@
 //! JSON types of `/v1/system/df`.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// What takes the space in a node's data directory. All sizes are bytes on the disk.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct DiskUsage {
     /// The data directory.
@@ -18,7 +18,8 @@ pub struct DiskUsage {
 }
 
 /// A kind of data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskUse {
     /// Images, compressed and unpacked.
@@ -38,7 +39,8 @@ pub enum DiskUse {
 }
 
 /// The space of one kind of data.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct DiskGroup {
     /// The kind.
@@ -53,7 +55,8 @@ pub struct DiskGroup {
 }
 
 /// The space of one image, container, volume, log or file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct DiskItem {
     /// Its id, or the name of its file.

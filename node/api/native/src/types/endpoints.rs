@@ -1,13 +1,13 @@
 //! Addresses of a service's tasks, as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::port::Protocol;
 
 /// An address at which a ready task can be reached.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct EndpointEntry {
     /// The name of the task, like `web.1`.

@@ -33,9 +33,8 @@ pub enum Form {
 impl Field {
     /// The fields of a kind's spec, except name, labels and content.
     pub fn all(kind: Kind) -> Vec<Self> {
-        let spec = kind.schemas().into_iter().next();
-        let spec = spec.and_then(|(_, schema)| serde_json::to_value(schema).ok());
-        let spec = spec.unwrap_or_default();
+        let specs = serde_json::from_str::<Value>(include_str!("../openapi/specs.json"));
+        let spec = specs.expect("a test generates the file")[kind.to_string()].take();
         let is_in = |list: &Value, word: &str| {
             list == word || list.as_array().is_some_and(|all| all.iter().any(|it| it == word))
         };

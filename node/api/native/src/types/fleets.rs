@@ -8,12 +8,12 @@ use swarm_fleet::{FleetSpec, Selector, ops};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
-use utoipa::ToSchema;
 
 use super::Difference;
 
 /// Declares a fleet. A request that equals the current state changes nothing.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetRequest {
     /// The sites and the rollout.
@@ -39,7 +39,8 @@ pub struct FleetRequest {
 }
 
 /// What a request has done to a fleet, or what it would do.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetChange {
     /// The newest release afterwards.
@@ -66,7 +67,8 @@ impl From<&ops::Change> for FleetChange {
 }
 
 /// Sites on which a release has the same effect, compared with the newest release.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SiteGroup {
     /// The sites.
@@ -82,7 +84,8 @@ pub struct SiteGroup {
 }
 
 /// Asks for what a client needs to collect and sign a release.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DraftRequest {
     /// The sites to list; by default the fleet's.
@@ -92,7 +95,8 @@ pub struct DraftRequest {
 }
 
 /// What a client needs to collect and sign a release.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetDraft {
     /// The namespace of the request.
@@ -102,7 +106,7 @@ pub struct FleetDraft {
     /// The current spec, if the fleet exists.
     pub spec: Option<FleetSpec>,
     /// The labels of each selected site.
-    #[schema(value_type = BTreeMap<String, BTreeMap<String, String>>)]
+    #[cfg_attr(test, schema(value_type = BTreeMap<String, BTreeMap<String, String>>))]
     pub sites: BTreeMap<Name, BTreeMap<String, String>>,
     /// Each image with its digest.
     pub images: BTreeMap<String, String>,
@@ -111,7 +115,8 @@ pub struct FleetDraft {
 }
 
 /// The objects that a site makes of a release.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FleetRendering {
     /// The release.

@@ -4,12 +4,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use swarm_images::ImageConfig;
-use utoipa::ToSchema;
 
 use swarm_model::units::Timestamp;
 
 /// An image in a list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageEntry {
     /// `sha256:…`: the digest of the image's manifest, or of the index that contains the manifest.
@@ -28,14 +28,15 @@ pub struct ImageEntry {
 }
 
 /// The details of an image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageDetails {
     /// Its entry in the list.
     #[serde(flatten)]
     pub image: ImageEntry,
     /// Its defaults for containers, in Docker's fields: `Entrypoint`, `Cmd`, `Env`, `User`, `WorkingDir`, …
-    #[schema(value_type = Object)]
+    #[cfg_attr(test, schema(value_type = Object))]
     pub config: ImageConfig,
     /// Digests of its uncompressed layers, the lowest one first.
     pub layers: Vec<String>,
@@ -51,7 +52,8 @@ pub struct ImageDetails {
 }
 
 /// A step in the history of an image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageStep {
     /// When the step was performed; `None` if unknown.
@@ -65,7 +67,8 @@ pub struct ImageStep {
 }
 
 /// A request with an image's name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageRequest {
     /// The image's name, such as `nginx:1.27` or `registry.example/team/app:2`.
@@ -76,7 +79,8 @@ pub struct ImageRequest {
 }
 
 /// A request to add a name to an image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TagRequest {
     /// The image's current name or id.
@@ -86,7 +90,8 @@ pub struct TagRequest {
 }
 
 /// Credentials for an image registry.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RegistryLogin {
     /// Host and port of the registry, as in the names of its images.
@@ -109,7 +114,8 @@ impl fmt::Debug for RegistryLogin {
 }
 
 /// An image that was transferred.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageName {
     /// The image's name; `None` if the archive has no name for the image.
@@ -123,7 +129,8 @@ pub struct ImageName {
 }
 
 /// A stored blob of an image, such as a layer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageBlob {
     /// The digest of its content.
@@ -133,7 +140,8 @@ pub struct ImageBlob {
 }
 
 /// Progress of one part of an image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageProgress {
     /// The digest of the part.
@@ -145,7 +153,8 @@ pub struct ImageProgress {
 }
 
 /// A line in the response to a transfer. Progress lines come first, and the last line names the image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(untagged)]
 pub enum ImageLine {
     /// Progress of a part.
@@ -155,7 +164,8 @@ pub enum ImageLine {
 }
 
 /// The result of removing images.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImagesRemoved {
     /// Removed names.

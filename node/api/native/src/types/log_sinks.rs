@@ -10,10 +10,10 @@ use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::units::Timestamp;
 use swarm_shipping::SinkStatus;
-use utoipa::ToSchema;
 
 /// The settings of a log sink. A new sink needs `Name`, `Format` and `URL`. An update keeps what it omits.
-#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LogSinkRequest {
     /// Unique among sinks.
@@ -40,7 +40,8 @@ impl fmt::Debug for LogSinkRequest {
 }
 
 /// A log sink.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct LogSinkEntry {
     /// Its id.
@@ -67,7 +68,8 @@ pub struct LogSinkEntry {
 }
 
 /// The state of a log sink on one node.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct LogSinkNode {
     /// The node.

@@ -1,12 +1,12 @@
 //! The messages of `swarm login`.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::access::CredentialEntry;
 
 /// Begins a login at the identity provider.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct LoginStart {
     /// SHA-256 of the client's public key, in lower-case hex.
@@ -17,7 +17,8 @@ pub struct LoginStart {
 }
 
 /// The client's part of the code flow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct LoginBrowser {
     /// The provider sends the browser to `http://127.0.0.1:PORT/callback`.
@@ -29,7 +30,8 @@ pub struct LoginBrowser {
 }
 
 /// What the user has to do.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LoginPrompt {
     /// The page to open.
@@ -44,7 +46,8 @@ pub struct LoginPrompt {
 }
 
 /// Finishes a login.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct LoginFinish {
     /// The request that has begun the login.
@@ -57,7 +60,8 @@ pub struct LoginFinish {
 }
 
 /// The state of a login.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub enum LoginState {
     /// The user has not confirmed it yet.
     Pending,

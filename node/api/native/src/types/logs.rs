@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 use swarm_model::config::Data;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::units::Timestamp;
-use utoipa::ToSchema;
 
 use super::place;
 
 /// One line of a task's output.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct LogEntry {
     /// When the node read the line from the task.
@@ -33,7 +33,7 @@ pub struct LogEntry {
     pub line: String,
     /// The line's bytes in base64; only if `Line` does not represent them exactly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub raw: Option<Data>,
     /// The reason why the node's lines cannot be read. An entry with an error has no line.
     pub error: Option<String>,

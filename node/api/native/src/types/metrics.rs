@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ServiceId, TaskId};
-use utoipa::ToSchema;
 
 /// The newest samples of all nodes.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct UsageReport {
     /// The machines; empty without the right to read `nodes/stats`.
@@ -19,7 +19,8 @@ pub struct UsageReport {
 }
 
 /// The use of a whole machine. A figure that the node lacks is null.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeUsage {
     /// The node.
@@ -27,31 +28,32 @@ pub struct NodeUsage {
     pub node: NodeId,
     /// CPU use in thousandths of a core.
     #[serde(rename = "CPUMilli")]
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub cpu_milli: Option<u64>,
     /// All cores, in thousandths.
     #[serde(rename = "CPUTotalMilli")]
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub cpu_total_milli: Option<u64>,
     /// Bytes of memory that are not available.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub memory: Option<u64>,
     /// Bytes of memory.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub memory_total: Option<u64>,
     /// Used bytes on the disk of the data directory.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub disk: Option<u64>,
     /// Used and available bytes on that disk.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub disk_total: Option<u64>,
     /// The highest temperature.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub celsius: Option<f32>,
 }
 
 /// The use of a task with all of its containers.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TaskUsage {
     /// The task.
@@ -74,7 +76,8 @@ pub struct TaskUsage {
 }
 
 /// The use of one container of a pod.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerUsage {
     /// The container.
@@ -87,7 +90,8 @@ pub struct ContainerUsage {
 }
 
 /// A node whose samples are missing from an answer.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct MissingSamples {
     /// The node.
@@ -100,7 +104,8 @@ pub struct MissingSamples {
 }
 
 /// Series with a point for each period.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct UsageHistory {
     /// The beginning of the first period, in Unix seconds.
@@ -116,19 +121,20 @@ pub struct UsageHistory {
 }
 
 /// One metric of a service, slot or node. A period without samples is null.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct UsageSeries {
     /// The service, unless the series describes a node.
     #[serde(rename = "ServiceID")]
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub service: Option<ServiceId>,
     /// With `by=slot`: the slot's number, or the node's id for a global service.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub slot: Option<String>,
     /// The node, if the series describes it or its slot of a global service.
     #[serde(rename = "NodeID")]
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub node: Option<NodeId>,
     /// What was measured.
     pub metric: UsageMetric,
@@ -139,7 +145,8 @@ pub struct UsageSeries {
 }
 
 /// What a series measures. Services and slots have only the first two.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum UsageMetric {
     /// Thousandths of a core.
@@ -157,7 +164,8 @@ pub enum UsageMetric {
 }
 
 /// An entry of Prometheus' HTTP service discovery.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TargetGroup {
     /// One address with its port.
     pub targets: Vec<String>,

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarm_model::meta::Version;
 use swarm_model::tenant::{Amounts, NamespaceSpec, Tenant};
-use utoipa::ToSchema;
 
 /// A namespace that has settings or objects.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NamespaceEntry {
     /// Its settings.

@@ -10,14 +10,15 @@ use swarm_model::subnet::Subnet;
 use swarm_model::view::View;
 
 /// The addresses that the cluster has assigned in a network.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct NetworkAddresses {
     /// The network's subnet. It is set even if the network's spec has no subnet.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub subnet: Subnet,
     /// The virtual addresses of services, by their ids.
-    #[schema(value_type = BTreeMap<String, String>)]
+    #[cfg_attr(test, schema(value_type = BTreeMap<String, String>))]
     pub services: BTreeMap<ServiceId, Ipv4Addr>,
 }
 

@@ -1,7 +1,6 @@
 //! The JSON of requests to `/v1/plan`, which simulates changes, and of the result of a rebalance.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::forecast::Move;
 use swarm_model::meta::Version;
@@ -10,7 +9,8 @@ use swarm_model::service::ServiceSpec;
 use super::NodeUpdate;
 
 /// The changes to simulate, in order.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct PlanRequest {
     /// At least one, at most 100.
@@ -18,7 +18,8 @@ pub struct PlanRequest {
 }
 
 /// One change to simulate.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub enum Planned {
     /// Create a service.
     #[serde(rename_all = "PascalCase")]
@@ -63,7 +64,8 @@ pub enum Planned {
 }
 
 /// The result of a rebalance.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Rebalanced {
     /// The moves that would be an improvement.

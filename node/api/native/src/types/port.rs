@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 use swarm_gate::audit::AuditEntry;
-use utoipa::ToSchema;
 
 /// If a request to the port has this header, its response has it too, with a [`PortInfo`].
 pub const PORT_HEADER: &str = "swarm-port";
@@ -19,7 +18,8 @@ pub const AUTHORITIES_PATH: &str = "/swarm/authorities";
 pub const KUBECONFIG_PATH: &str = "/swarm/port";
 
 /// What a client needs to connect to the managers.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct PortInfo {
     /// The addresses of the managers, the reachable ones first.
@@ -53,7 +53,8 @@ impl std::fmt::Debug for KubeconfigAccess {
 }
 
 /// Entries of the nodes' audit logs.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct AuditAnswer {
     /// The newest entries that match, at most 2000, the oldest first.

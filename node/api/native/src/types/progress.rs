@@ -2,14 +2,14 @@
 //! authority (CA).
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::id::TaskId;
 use swarm_model::units::Timestamp;
 
 /// The state of a service that is being changed, of a node that is being drained, or of a CA that is being
 /// replaced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ProgressState {
     /// Tasks are being started or stopped.
@@ -45,7 +45,8 @@ impl ProgressState {
 }
 
 /// The progress of a service, of a node's drain, or of the replacement of the CA.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgressEntry {
     /// The state.
@@ -70,7 +71,8 @@ pub struct ProgressEntry {
 }
 
 /// The reason why a task has not reached its goal, such as to run or to succeed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgressReason {
     /// `pending`, `failed`, `rejected`, `orphaned`, `restarts`, `unhealthy`, `hook`, `pulling`, `held_back`,

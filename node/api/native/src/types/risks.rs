@@ -1,10 +1,10 @@
 //! The single points of loss of a cluster, as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// Something that the cluster has lost, or would lose with one node or one task.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Risk {
     /// Its kind.
@@ -16,7 +16,8 @@ pub struct Risk {
 }
 
 /// The kinds of risk, the gravest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub enum RiskKind {
     /// A task waits for lost data.
     LostData,

@@ -1,14 +1,14 @@
 //! Runs of jobs as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_control::progress::tally;
 use swarm_model::meta::{Revision, Version};
 use swarm_model::units::Timestamp;
 
 /// A run of a job.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct RunEntry {
     /// Its number, from 1.

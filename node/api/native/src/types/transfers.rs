@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::ObjectId;
 use swarm_model::node_name::NodeName;
-use utoipa::ToSchema;
 
 /// A request to move data to another node.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MoveRequest {
     /// Name or id. Without it, the request means the next volume of `From` that can move.
@@ -24,7 +24,8 @@ pub struct MoveRequest {
 }
 
 /// The response to a request for a move.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct MoveResponse {
     /// Absent if no volume of the node can move.
@@ -34,7 +35,8 @@ pub struct MoveResponse {
 }
 
 /// A move or a restore.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct TransferStatus {
     /// The id.

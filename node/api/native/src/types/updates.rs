@@ -1,14 +1,14 @@
 //! Earlier specs of services, and the state of their updates, as JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use swarm_model::meta::Version;
 use swarm_model::service::ServiceSpec;
 use swarm_model::units::Timestamp;
 
 /// The state of a service's update.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct UpdateStatus {
     /// `updating`, `canary` (the canary has succeeded and waits for `promote`), `paused`, `completed`,
@@ -23,7 +23,8 @@ pub struct UpdateStatus {
 }
 
 /// The current or an earlier spec of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct HistoryEntry {
     /// The service's version when it got this spec; identifies the entry.
@@ -45,7 +46,8 @@ pub struct HistoryEntry {
 }
 
 /// The differences between two specs of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SpecDiff {
     /// The first version.
@@ -57,15 +59,16 @@ pub struct SpecDiff {
 }
 
 /// A field with different values in two specs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Difference {
     /// Its path, such as `TaskTemplate.Runtime.Process.Command`.
     pub field: String,
     /// The value in the first spec; `None` if that spec does not set the field.
-    #[schema(value_type = Object, nullable)]
+    #[cfg_attr(test, schema(value_type = Object, nullable))]
     pub from: Option<serde_json::Value>,
     /// The value in the second spec; `None` if that spec does not set the field.
-    #[schema(value_type = Object, nullable)]
+    #[cfg_attr(test, schema(value_type = Object, nullable))]
     pub to: Option<serde_json::Value>,
 }

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node_name::NodeName;
-use utoipa::ToSchema;
 
 use super::transfers::TransferStatus;
 
 /// Where a volume's data is stored, and which services use the volume.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeStatus {
     /// The nodes that have data of the volume.
@@ -33,7 +33,8 @@ pub struct VolumeStatus {
 }
 
 /// The sizes of volumes.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeSizes {
     /// One entry for each volume and node.
@@ -43,7 +44,8 @@ pub struct VolumeSizes {
 }
 
 /// The data of a volume on one node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeSize {
     /// The volume.
@@ -57,7 +59,8 @@ pub struct VolumeSize {
 }
 
 /// A request to copy all files of a volume.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeCopy {
     /// The direction.
@@ -75,7 +78,8 @@ pub struct VolumeCopy {
 }
 
 /// The direction of a copy of a volume's files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub enum VolumeTransfer {
     /// Copy the files from the node.
     Export,

@@ -74,7 +74,7 @@ async fn invalid_bodies_are_refused_with_the_reason() {
     let reply = it.client.get("/v1/configs?filters=%7B%22color%22:[%22red%22]%7D").await;
     assert_eq!(reply.status, 400);
     assert!(reply.message().contains("id, label, name, names"), "{reply:?}");
-    let reply = it.client.send(http::Method::POST, "/v1/configs/create", Some("xyz"), None).await;
+    let reply = it.client.send(http::Method::DELETE, "/v1/configs/a", Some("xyz"), None).await;
     assert!(reply.message().contains("Idempotency-Key"), "{reply:?}");
     let reply = it.client.send(http::Method::POST, "/v1/configs/create", None, None).await;
     assert!(reply.message().contains("needs a JSON body"), "{reply:?}");

@@ -32,7 +32,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_gate::Gate;
 use swarm_native::{SOCKET_NAME, Server, Shutdown};
 use swarm_net::task::TaskGroup;
 
@@ -60,7 +59,7 @@ impl Fixture {
         let (backend, tasks) = (Arc::new(Fake::new(nodes)), TaskGroup::new());
         let server = Server::bind(&socket).unwrap();
         let closing = server.closing();
-        tasks.spawn("api", server.run(Gate::new(backend.clone()), tasks.clone()));
+        tasks.spawn("api", server.run(backend.clone(), tasks.clone()));
         let client = Client::new(socket.clone(), tasks.clone());
         Self { backend, client, socket, closing, tasks, _home: home }
     }

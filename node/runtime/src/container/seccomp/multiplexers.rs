@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use swarm_model::ordering::IntoMap as _;
+
 use super::rules::{Condition, Rule, Rules, Test, Verdict};
 use super::table::{Arch, syscalls};
 
@@ -55,7 +57,7 @@ const OPERATION: u64 = 0xFFFF;
 /// the equivalent call with any arguments.
 pub(super) fn restrict(x86: &mut Rules, x86_64: &Rules) {
     let numbers: BTreeMap<&str, u32> =
-        syscalls(Arch::X86_64).map(|call| (call.name, call.number)).collect();
+        syscalls(Arch::X86_64).map(|call| (call.name, call.number)).into_map();
     for (multiplexer, operations) in MULTIPLEXERS {
         for &(value, name) in operations {
             if numbers.get(name).is_some_and(|number| is_always_allowed(x86_64, *number)) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::thread::CapabilitySet;
 use serde::Deserialize;
+use swarm_model::ordering::IntoMap as _;
 
 use super::rules::{Condition, Rule, Rules, Test, Verdict};
 use super::table::{Arch, syscalls};
@@ -92,8 +93,7 @@ fn rules_for(
 ) -> Result<Rules, String> {
     // The kernel ignores the high half of an argument of a 32-bit call, but may show that half to the filter.
     let is_int = matches!(arch, Arch::Arm | Arch::X86);
-    let numbers: BTreeMap<_, _> =
-        syscalls(arch).map(|syscall| (syscall.name, syscall.number)).collect();
+    let numbers = syscalls(arch).map(|syscall| (syscall.name, syscall.number)).into_map();
     let mut by_number: BTreeMap<u32, Vec<Rule>> = BTreeMap::new();
     for entry in profile.syscalls.iter().filter(|entry| entry.applies(own, held)) {
         let then = verdict(&entry.action, entry.errno_ret)?;

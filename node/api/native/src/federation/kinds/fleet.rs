@@ -50,7 +50,7 @@ async fn declaration(api: &Api, hub: &Hub, id: &FleetId) -> Result<Value, Error>
     let Some(sealed) = hub.records().get(key.as_str()).and_then(|it| it.sealed.as_ref()) else {
         return Ok(Value::Null);
     };
-    let plain = api.federation.host().open(&key, sealed).await?;
+    let plain = api.federation.open(&key, sealed).await?;
     Ok(serde_json::from_slice(plain.as_slice()).unwrap_or_default())
 }
 
@@ -159,7 +159,7 @@ async fn keep(api: &Api, id: &FleetId, declared: &Value) -> Result<(), Error> {
         return Ok(());
     }
     let fleet = hub.fleet(id).ok_or_else(|| hub::no_fleet(id))?;
-    let sealed = fed.host().seal(&key, declared.to_string().into_bytes()).await?;
+    let sealed = fed.seal(&key, declared.to_string().into_bytes()).await?;
     fed.edit(vec![store::put_sealed(hub.records(), &key, fleet, Some(sealed))]).await
 }
 

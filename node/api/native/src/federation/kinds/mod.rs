@@ -11,7 +11,7 @@ use serde_json::Value;
 use swarm_federation::link::sites;
 
 use super::fleet_access::catch_up;
-use crate::replica::{Refusal, refusal};
+use crate::errors::{Refusal, refusal};
 use crate::translator::Native;
 
 /// A kind of the API group `swarm`.

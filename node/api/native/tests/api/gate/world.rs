@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use swarm_access::Caller;
-use swarm_gate::{Gate, Proof, digest};
+use swarm_gate::{Proof, digest};
 use swarm_native::{Native, Shutdown, Translator};
 use swarm_net::task::TaskGroup;
 use tokio::time::timeout;
@@ -44,7 +44,7 @@ impl User {
     pub(super) fn root() -> Self {
         let (fake, tasks) = (Arc::new(Fake::new(1)), TaskGroup::new());
         fake.upgrade(env!("CARGO_PKG_VERSION"));
-        let native = Native::new(Gate::new(fake.clone()), Shutdown::default(), tasks.clone());
+        let native = Native::new(fake.clone(), &Shutdown::default(), tasks.clone());
         let translators: [Arc<dyn Translator>; 2] = [
             Arc::new(swarm_docker::Docker::default()),
             Arc::new(swarm_kubectl::Kubernetes::default()),

@@ -9,7 +9,7 @@ use swarm_net::rpc::Refusal;
 use tokio::sync::watch;
 
 /// The result of a departure.
-pub(super) type Ended = Result<(), Refusal>;
+pub(crate) type Ended = Result<(), Refusal>;
 
 /// The active departures in one term of a leader. If a node asks again, its request joins the departure that is
 /// already in progress.
@@ -21,7 +21,7 @@ pub(crate) struct DepartureTracker {
 impl DepartureTracker {
     /// Joins the departure of `node`, and returns a receiver for its result. Only the first caller also gets the
     /// sender: that caller has to carry out the departure and send the result.
-    pub(super) fn enter(
+    pub(crate) fn enter(
         &self,
         node: NodeId,
     ) -> (watch::Receiver<Option<Ended>>, Option<watch::Sender<Option<Ended>>>) {
@@ -44,7 +44,7 @@ impl DepartureTracker {
         !self.under_way.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    pub(super) fn done(&self, node: NodeId) {
+    pub(crate) fn done(&self, node: NodeId) {
         self.under_way.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::membership::departure_tracker::DepartureTracker;
+use crate::departure_tracker::DepartureTracker;
 
 /// One term of leadership.
 #[derive(Debug)]

@@ -18,14 +18,15 @@ use swarm_model::id::{NodeId, RequestId, SealingKeyId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::view::View;
 
-use super::grants::{self, is_manager};
-use super::key_file::{FILE, FIRST, KeyFile, newest};
-use super::messages::LockAsk;
-use super::unlock_key::UnlockKey;
-use super::{control, local, slots};
+use crate::autolock::grants::{self, is_manager};
+use crate::autolock::key_file::{FILE, FIRST, KeyFile, newest};
+use crate::autolock::messages::LockAsk;
+use crate::autolock::unlock_key::UnlockKey;
+use crate::autolock::{control, local, slots};
 use crate::core::Core;
+use crate::encryption::{self, Encryption};
 use crate::error_text::with_sources;
-use crate::{encryption, propose};
+use crate::propose;
 
 /// The first and the longest pause after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(300));
@@ -94,21 +95,21 @@ fn oldest_ca<'a>(view: &View, cluster: &'a Cluster) -> &'a [u8] {
 }
 
 /// Runs until it is dropped. Unless something has failed, only starters and nodes with a hub have a timer.
-pub(crate) async fn run(core: Arc<Core>, ask_hub: AskHub) {
-    let (mut views, mut pause) = (core.consensus.cluster_views(), RETRY.0);
+pub(crate) async fn run(encryption: Arc<Encryption>, ask_hub: AskHub) {
+    let (mut views, mut pause) = (encryption.consensus.cluster_views(), RETRY.0);
     loop {
-        let (mut goal, mut is_settled) = (Goal::of(&core), true);
-        if goal.is_some() || local::is_on(&core.data_dir) {
+        let (mut goal, mut is_settled) = (Goal::of(&encryption), true);
+        if goal.is_some() || local::is_on(&encryption.data_dir) {
             // An empty or outdated replica must not decrypt the node, or bring back an old key.
-            if propose::read_barrier(&core).await.is_err() {
+            if propose::read_barrier(&encryption).await.is_err() {
                 tokio::time::sleep(RETRY.0 * 4).await;
                 continue;
             }
-            goal = Goal::of(&core);
-            is_settled = Box::pin(attempt(&core, ask_hub, goal.as_ref())).await;
+            goal = Goal::of(&encryption);
+            is_settled = Box::pin(attempt(&encryption, ask_hub, goal.as_ref())).await;
         }
         let changed = async {
-            while Goal::of(&core) == goal {
+            while Goal::of(&encryption) == goal {
                 views.changed().await.ok()?;
             }
             Some(RETRY.0)
@@ -129,20 +130,20 @@ pub(crate) async fn run(core: Arc<Core>, ask_hub: AskHub) {
 }
 
 /// Works towards `goal`, and reports the result. Returns whether nothing has to be retried.
-async fn attempt(core: &Arc<Core>, ask_hub: AskHub, goal: Option<&Goal>) -> bool {
+async fn attempt(encryption: &Arc<Encryption>, ask_hub: AskHub, goal: Option<&Goal>) -> bool {
     let mut problems = Vec::new();
     let result = match goal.and_then(|it| Some((it, it.lock?))) {
-        Some((goal, lock)) => encrypt(core, ask_hub, goal, lock, &mut problems).await,
-        None => decrypt(core, goal.is_none()).await.map(|()| true),
+        Some((goal, lock)) => encrypt(encryption, ask_hub, goal, lock, &mut problems).await,
+        None => decrypt(encryption, goal.is_none()).await.map(|()| true),
     };
     let is_done = result == Ok(true);
     problems.extend(result.err());
-    let (is_settled, file) = (problems.is_empty(), load(core).await.ok().flatten());
+    let (is_settled, file) = (problems.is_empty(), load(encryption).await.ok().flatten());
     let mut methods = file.as_ref().map(KeyFile::ready).unwrap_or_default();
     methods.tpm.take_if(|_| problems.iter().any(|it| it.starts_with(slots::TPM_FAILED)));
     if is_done
         && file.is_some()
-        && let Err(error) = local::remember(&core.data_dir, &keys(core))
+        && let Err(error) = local::remember(&encryption.data_dir, &keys(encryption))
     {
         problems.push(format!("{NO_KEYRING}: {error}"));
     }
@@ -152,14 +153,17 @@ async fn attempt(core: &Arc<Core>, ask_hub: AskHub, goal: Option<&Goal>) -> bool
         methods,
         problem: problems.join("; ").chars().take(400).collect(),
     };
-    let state = core.consensus.view().autolock.clone();
-    if state.is_some_and(|it| it.nodes.get(&core.id) == Some(&report)) || is_settled && !is_done {
+    let state = encryption.consensus.view().autolock.clone();
+    if state.is_some_and(|it| it.nodes.get(&encryption.id) == Some(&report))
+        || is_settled && !is_done
+    {
         return is_settled;
     }
     if !problems.is_empty() {
         tracing::warn!(problem = report.problem, "autolock is incomplete on this node");
     }
-    (goal.is_none() || submit(core, AutolockEdit::Report(core.id, report)).await.is_ok())
+    (goal.is_none()
+        || submit(encryption, AutolockEdit::Report(encryption.id, report)).await.is_ok())
         && is_settled
 }
 
@@ -192,15 +196,15 @@ fn succeeded(keys: Keys, current: Option<Key>) -> Keys {
 
 /// Returns false if the node has to wait. Adds the failures of single slots to `problems`.
 async fn encrypt(
-    core: &Arc<Core>,
+    encryption: &Arc<Encryption>,
     ask_hub: AskHub,
     goal: &Goal,
     (methods, id): (UnlockMethods, SealingKeyId),
     problems: &mut Vec<String>,
 ) -> Result<bool, String> {
-    let mut keys = keys(core);
+    let mut keys = keys(encryption);
     // A damaged file is replaced like an outdated one, since the running node has all keys.
-    let kept = load(core).await.ok().flatten().zip(keys.current.clone());
+    let kept = load(encryption).await.ok().flatten().zip(keys.current.clone());
     let kept = kept
         .filter(|(it, key)| (it.unlock_key, it.methods) == (id, methods) && it.keys(key).is_some());
     let is_new = kept.is_none();
@@ -209,8 +213,8 @@ async fn encrypt(
     } else if is_new && goal.waits {
         return Ok(false);
     }
-    let ask = LockAsk { key: id, subnets: slots::subnets(core, &goal.managers) };
-    let grant = grants::obtain(core, &ask).await?;
+    let ask = LockAsk { key: id, subnets: slots::subnets(encryption, &goal.managers) };
+    let grant = grants::obtain(encryption, &ask).await?;
     let (mut file, key) = kept.unwrap_or_else(|| {
         let key = Key::generate();
         keys = succeeded(keys.clone(), Some(key.clone()));
@@ -218,27 +222,27 @@ async fn encrypt(
     });
     (file.authority, file.membership) = (goal.authority.clone(), goal.membership.clone());
     (file.managers, file.first) = (goal.managers.clone(), None);
-    *problems = slots::fill(core, ask_hub, &mut file, &grant, &key).await;
-    let needs_hub = methods.hub && (!methods.peers || goal.managers.contains(&core.id));
+    *problems = slots::fill(encryption, ask_hub, &mut file, &grant, &key).await;
+    let needs_hub = methods.hub && (!methods.peers || goal.managers.contains(&encryption.id));
     if is_new && file.by_tpm.is_none() && (goal.is_starter || needs_hub && file.by_hub.is_none()) {
         return Err(
             "the node keeps its former state, since it would not return by itself".to_owned()
         );
     }
-    store(core, &file, &keys).await?;
+    store(encryption, &file, &keys).await?;
     let only = Keys::only(key);
     if keys != only {
-        encryption::convert(core).await?;
-        store(core, &file, &only).await?;
+        encryption::convert(encryption).await?;
+        store(encryption, &file, &only).await?;
         tracing::info!(methods = %file.ready(), "the node's files are encrypted with a new key");
     }
     Ok(true)
 }
 
 /// Decrypts the node. If the cluster `is_unset` and `init` has left an unlock key, turns autolock on instead.
-async fn decrypt(core: &Arc<Core>, is_unset: bool) -> Result<(), String> {
-    let keys = succeeded(keys(core), None);
-    let file = load(core).await.ok().flatten();
+async fn decrypt(encryption: &Arc<Encryption>, is_unset: bool) -> Result<(), String> {
+    let keys = succeeded(keys(encryption), None);
+    let file = load(encryption).await.ok().flatten();
     if let Some(key) = newest(&keys) {
         if let Some(KeyFile { first: Some(first), methods, .. }) =
             file.as_ref().filter(|_| is_unset)
@@ -250,24 +254,24 @@ async fn decrypt(core: &Arc<Core>, is_unset: bool) -> Result<(), String> {
                 attended: true,
                 ..AutolockRequest::default()
             };
-            let edit = control::plan(core, &request).await.map_err(|it| it.to_string())?;
-            return submit(core, edit).await;
+            let edit = control::plan(encryption, &request).await.map_err(|it| it.to_string())?;
+            return submit(encryption, edit).await;
         }
         match file.filter(|it| it.keys(key).is_some()) {
-            Some(file) => store(core, &file, &keys).await?,
-            None => vault::install(&core.data_dir, keys.clone()),
+            Some(file) => store(encryption, &file, &keys).await?,
+            None => vault::install(&encryption.data_dir, keys.clone()),
         }
-        encryption::convert(core).await?;
+        encryption::convert(encryption).await?;
         tracing::info!("the node's files are no longer encrypted");
-    } else if !local::is_on(&core.data_dir) {
+    } else if !local::is_on(&encryption.data_dir) {
         return Ok(());
     }
-    let dir = core.data_dir.clone();
+    let dir = encryption.data_dir.clone();
     let remove = move || {
         swarm_file::remove(&dir.join(FILE))?;
         std::fs::File::open(&dir)?.sync_all().map(|()| local::forget(&dir))
     };
-    core.work.run(remove).await.map_err(|error| format!("cannot remove {FILE}: {error}"))
+    encryption.work.run(remove).await.map_err(|error| format!("cannot remove {FILE}: {error}"))
 }
 
 #[cfg(test)]

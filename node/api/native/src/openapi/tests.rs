@@ -1,8 +1,7 @@
-//! `/v1/openapi.json`: the machine-readable description of the API, generated from the handlers.
+//! Generates the document from the descriptions of the handlers, and compares it with the committed one.
 
-use std::sync::OnceLock;
+use std::collections::BTreeSet;
 
-use axum::response::Response;
 use serde_json::{Map, Value, json};
 use swarm_model::kind::Kind;
 use utoipa::OpenApi;
@@ -10,21 +9,18 @@ use utoipa::OpenApi;
 use crate::cluster::{self, ca, info, nodes, recovery, tokens, upgrade};
 use crate::data::volumes;
 use crate::declarations::{apply, plan};
-use crate::errors::ApiError;
 use crate::images::{self, image_transfers, registries};
 use crate::monitoring::events;
 use crate::networks::paths;
 use crate::services::{self, endpoints, explain, progress, rebalance, runs, updates};
-use crate::serving::answer;
-use crate::serving::request::Params;
 use crate::tasks::{self, exec, files, forward, logs, top};
-use crate::types::{NetworkAddresses, VolumeStatus};
-use crate::{access, containers, objects};
+use crate::types::{ErrorBody, NetworkAddresses, VolumeStatus};
+use crate::{access, containers, objects, routes};
 
 #[derive(Debug, OpenApi)]
 #[openapi(
     info(title = "swarm", description = "REST API of a swarm node, on its local Unix socket"),
-    components(schemas(VolumeStatus, NetworkAddresses)),
+    components(schemas(ErrorBody, VolumeStatus, NetworkAddresses)),
     paths(
         info::ping,
         info::version,
@@ -39,17 +35,17 @@ use crate::{access, containers, objects};
         crate::monitoring::checkup::doctor,
         crate::monitoring::checkup::volume_sizes,
         crate::monitoring::disk_usage::show,
-        document,
+        super::document,
         cluster::inspect,
         cluster::update,
         cluster::leave,
-        super::federation::agent::hub_status,
-        super::federation::bundles::create_bundle,
-        super::federation::bundles::apply_bundle,
-        super::federation::bundles::write_receipt,
-        super::federation::bundles::read_receipt,
-        super::federation::agent::hold,
-        super::federation::agent::adopt,
+        crate::federation::agent::hub_status,
+        crate::federation::bundles::create_bundle,
+        crate::federation::bundles::apply_bundle,
+        crate::federation::bundles::write_receipt,
+        crate::federation::bundles::read_receipt,
+        crate::federation::agent::hold,
+        crate::federation::agent::adopt,
         crate::monitoring::alerts::list,
         crate::monitoring::alerts::silences,
         crate::monitoring::alerts::silence,
@@ -63,27 +59,27 @@ use crate::{access, containers, objects};
         crate::monitoring::alerts::remove_channel,
         crate::monitoring::alerts::test_channel,
         crate::monitoring::alerts::backup_result,
-        super::federation::site_status::list,
-        super::federation::site_status::inspect,
-        super::federation::membership::list_site_tokens,
-        super::federation::membership::create_site_token,
-        super::federation::membership::revoke_site_token,
-        super::federation::membership::approve_site,
-        super::federation::membership::update_site,
-        super::federation::membership::remove_site,
-        super::federation::membership::join_hub,
-        super::federation::membership::update_hub,
-        super::federation::membership::leave_hub,
-        super::federation::fleet_deploy::draft,
-        super::federation::fleet_deploy::deploy,
-        super::federation::fleets::list,
-        super::federation::fleets::inspect,
-        super::federation::fleets::content,
-        super::federation::fleets::render,
-        super::federation::fleets::pause,
-        super::federation::fleets::resume,
-        super::federation::fleets::rollback,
-        super::federation::fleets::remove,
+        crate::federation::site_status::list,
+        crate::federation::site_status::inspect,
+        crate::federation::membership::list_site_tokens,
+        crate::federation::membership::create_site_token,
+        crate::federation::membership::revoke_site_token,
+        crate::federation::membership::approve_site,
+        crate::federation::membership::update_site,
+        crate::federation::membership::remove_site,
+        crate::federation::membership::join_hub,
+        crate::federation::membership::update_hub,
+        crate::federation::membership::leave_hub,
+        crate::federation::fleet_deploy::draft,
+        crate::federation::fleet_deploy::deploy,
+        crate::federation::fleets::list,
+        crate::federation::fleets::inspect,
+        crate::federation::fleets::content,
+        crate::federation::fleets::render,
+        crate::federation::fleets::pause,
+        crate::federation::fleets::resume,
+        crate::federation::fleets::rollback,
+        crate::federation::fleets::remove,
         recovery::report,
         recovery::recover,
         recovery::backup,
@@ -146,11 +142,11 @@ use crate::{access, containers, objects};
         files::copy,
         forward::to_service,
         forward::to_task,
-        super::metrics::scrape::of_node,
-        super::metrics::scrape::of_cluster,
-        super::metrics::discovery::targets,
-        super::metrics::usage::usage,
-        super::metrics::history::history,
+        crate::metrics::scrape::of_node,
+        crate::metrics::scrape::of_cluster,
+        crate::metrics::discovery::targets,
+        crate::metrics::usage::usage,
+        crate::metrics::history::history,
         top::of_all,
         top::of_service,
         top::of_task,
@@ -287,61 +283,69 @@ fn whole() -> serde_json::Result<Value> {
             let words =
                 path.split(|it: char| !it.is_alphanumeric()).filter(|it| !matches!(*it, "" | "v1"));
             operation["operationId"] = words.fold(method.clone(), |id, it| id + "_" + it).into();
+            if operation["responses"].get("default").is_none() {
+                let error = json!({"schema": {"$ref": "#/components/schemas/ErrorBody"}});
+                operation["responses"]["default"] =
+                    json!({"description": "failed", "content": {"application/json": error}});
+            }
         }
     }
     Ok(document)
 }
 
-/// Describes the API.
-#[utoipa::path(get, path = "/v1/openapi.json", tag = "info",
-    responses((status = 200, description = "this document", body = utoipa::openapi::Object)))]
-pub(super) async fn document(params: Params) -> Result<Response, ApiError> {
-    static WRITTEN: OnceLock<String> = OnceLock::new();
-    params.allow(&[])?;
-    if WRITTEN.get().is_none() {
-        let document = whole().map(|document| document.to_string());
-        let document = document.map_err(|error| ApiError::internal(error.to_string()))?;
-        // Another request may have stored the same document already.
-        let _same = WRITTEN.set(document);
-    }
-    WRITTEN.get().map(|document| answer::written_json(document)).ok_or_else(|| {
-        ApiError::internal("the OpenAPI document is missing, although it was just stored")
-    })
+#[test]
+fn every_route_is_described_and_every_description_has_a_route() {
+    let document = whole().expect("is json");
+    let paths = document["paths"].as_object().expect("has paths");
+    let described: BTreeSet<(String, String)> = paths
+        .iter()
+        .flat_map(|(path, item)| {
+            let methods = item.as_object().expect("is an object").keys();
+            methods.map(move |method| (path.clone(), method.clone()))
+        })
+        .collect();
+    let routed: BTreeSet<(String, String)> = routes::all()
+        .iter()
+        .map(|route| (route.path.clone(), route.method.as_str().to_lowercase()))
+        .collect();
+    assert_eq!(described, routed);
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeSet;
-
-    use crate::routes;
-
-    #[test]
-    fn every_route_is_described_and_every_description_has_a_route() {
-        let document = whole().expect("is json");
-        let paths = document["paths"].as_object().expect("has paths");
-        let described: BTreeSet<(String, String)> = paths
-            .iter()
-            .flat_map(|(path, item)| {
-                let methods = item.as_object().expect("is an object").keys();
-                methods.map(move |method| (path.clone(), method.clone()))
-            })
-            .collect();
-        let routed: BTreeSet<(String, String)> = routes::all()
-            .iter()
-            .map(|route| (route.path.clone(), route.method.as_str().to_lowercase()))
-            .collect();
-        assert_eq!(described, routed);
+#[test]
+fn every_referenced_schema_exists() {
+    let document = whole().expect("is json");
+    let text = document.to_string();
+    let schemas = document["components"]["schemas"].as_object().expect("has schemas");
+    for named in text.split("#/components/schemas/").skip(1) {
+        let name = named.split('"').next().expect("a split has at least one part");
+        assert!(schemas.contains_key(name), "{name} is missing");
     }
+}
 
-    #[test]
-    fn every_referenced_schema_exists() {
-        let document = whole().expect("is json");
-        let text = document.to_string();
-        let schemas = document["components"]["schemas"].as_object().expect("has schemas");
-        for named in text.split("#/components/schemas/").skip(1) {
-            let name = named.split('"').next().expect("a split has at least one part");
-            assert!(schemas.contains_key(name), "{name} is missing");
+/// `value` with a line for each entry of its outer `levels`.
+fn in_lines(value: &Value, levels: usize) -> String {
+    let Some(entries) = value.as_object().filter(|_| levels > 0) else { return value.to_string() };
+    let lines =
+        entries.iter().map(|(key, it)| format!("{}:{}", json!(key), in_lines(it, levels - 1)));
+    format!("{{\n{}\n}}", Vec::from_iter(lines).join(",\n"))
+}
+
+#[test]
+fn the_committed_documents_are_current() {
+    let document = whole().expect("is json");
+    let spec = |kind: &Kind| {
+        (kind.to_string(), document["components"]["schemas"][format!("{kind:?}Spec")].clone())
+    };
+    let specs = Value::Object(Kind::NAMED.iter().map(spec).collect());
+    for (name, value) in [("openapi.json", &document), ("specs.json", &specs)] {
+        let (path, text) = (
+            format!("{}/src/openapi/{name}", env!("CARGO_MANIFEST_DIR")),
+            in_lines(value, 3) + "\n",
+        );
+        if std::env::var_os("SWARM_WRITE_DOCS").is_some() {
+            std::fs::write(&path, &text).expect("is writable");
         }
+        let is_current = std::fs::read_to_string(&path).is_ok_and(|it| it == text);
+        assert!(is_current, "{name} is out of date: run this test with SWARM_WRITE_DOCS=1");
     }
 }

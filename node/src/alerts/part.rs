@@ -1,0 +1,12 @@
+//! The state of [`Alerts`].
+
+use crate::core::part;
+use crate::metrics::part::Metrics;
+
+part! {
+    /// The part of a node that finds and reports problems.
+    Alerts: Metrics {
+        /// Finds the problems of sites and fleets.
+        problem_source: swarm_gate::alerts::source::ProblemSource,
+    }
+}
