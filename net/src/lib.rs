@@ -29,6 +29,7 @@ pub mod task;
 pub mod tick;
 pub mod transport;
 pub mod tunnel;
+pub mod views;
 pub mod websocket;
 
 pub use error::Error;

@@ -3,7 +3,7 @@
 //! meets a node of another epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use swarm_model::epoch::Epoch;
@@ -14,6 +14,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::late::Late;
 use swarm_net::transport::{Foreign, Members, Membership};
+use swarm_net::views::Views;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -33,7 +34,7 @@ const MEETINGS: usize = 64;
 /// replica is opened.
 #[derive(Debug, Default)]
 pub struct ReplicaMembers {
-    views: Late<watch::Receiver<Arc<View>>>,
+    views: Late<Views>,
     /// When this node came back online with a replica from an earlier run.
     back_since: OnceLock<Instant>,
     /// This node, and the nodes that have accepted its certificate since `back_since`.
@@ -60,7 +61,7 @@ pub struct ReplicaMembers {
 
 impl ReplicaMembers {
     /// Sets the replica; only the first call has an effect.
-    pub fn follow(&self, views: watch::Receiver<Arc<View>>) {
+    pub fn follow(&self, views: Views) {
         self.views.set(views);
     }
 
@@ -153,7 +154,7 @@ impl ReplicaMembers {
 impl Members for ReplicaMembers {
     fn membership(&self, node: NodeId) -> Membership {
         let Some(views) = self.views.get() else { return Membership::Unknown };
-        let view = views.borrow();
+        let view = views.peek();
         if view.removed_nodes.contains(&node) {
             return Membership::Removed;
         }
@@ -166,7 +167,7 @@ impl Members for ReplicaMembers {
     }
 
     fn key(&self, node: NodeId) -> Option<PublicKey> {
-        self.views.get()?.borrow().nodes.get(&node)?.certificate.public_key
+        self.views.get()?.peek().nodes.get(&node)?.certificate.public_key
     }
 
     fn impostor(&self, node: NodeId) {
@@ -184,7 +185,7 @@ impl Members for ReplicaMembers {
 
     fn epoch(&self) -> Option<Epoch> {
         let replicated =
-            self.views.get().and_then(|views| Some(views.borrow().cluster.as_ref()?.epoch));
+            self.views.get().and_then(|views| Some(views.peek().cluster.as_ref()?.epoch));
         replicated.or_else(|| self.noted.get().copied())
     }
 
@@ -228,6 +229,8 @@ impl Members for ReplicaMembers {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use swarm_model::authority::{Authority, FormerAuthority};
     use swarm_model::cluster::Cluster;
@@ -259,7 +262,8 @@ mod tests {
         let cluster = Some(Arc::new(Cluster { authority, ..sample::cluster() }));
         let nodes = [1, 2, 3, 4, 9].into_iter().map(node).collect();
         let members = ReplicaMembers::default();
-        members.follow(watch::channel(Arc::new(View { nodes, cluster, ..View::default() })).1);
+        members
+            .follow(watch::channel(Arc::new(View { nodes, cluster, ..View::default() })).1.into());
         members.came_back(NodeId::from_raw(me));
         members
     }

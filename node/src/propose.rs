@@ -210,7 +210,9 @@ async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) 
         Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::NotAllowed => {
             Attempt::Failed(ProposeError::Forbidden { reason: refusal.message })
         }
-        Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::Conflict => {
+        Err(CallError::Refused(refusal))
+            if matches!(refusal.code, RefusalCode::Conflict | RefusalCode::Malformed) =>
+        {
             Attempt::Failed(ProposeError::Unreadable { reason: refusal.message })
         }
         Err(CallError::Refused(refusal)) if *refusal.detail == *DISK_FULL => {

@@ -7,10 +7,9 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::id::NodeId;
-use swarm_model::view::View;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{Caller, Handler, MessageStream, Peer};
-use tokio::sync::watch;
+use swarm_net::views::Views;
 
 use crate::autolock::{control, grants};
 use crate::core::Core;
@@ -227,11 +226,7 @@ fn member(all: Arc<Features>, peer: Peer, method: Method, body: Bytes) -> Answer
 
 /// Serves `node` only while that node is a member. A removed node still has a valid certificate, but must not read
 /// the cluster's records.
-async fn while_member(
-    mut views: watch::Receiver<Arc<View>>,
-    node: NodeId,
-    serving: impl Future<Output = ()>,
-) {
+async fn while_member(mut views: Views, node: NodeId, serving: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         _ = views.wait_for(|view| !view.nodes.contains_key(&node)) => {}
@@ -245,6 +240,9 @@ fn not_allowed() -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use swarm_model::view::View;
+    use tokio::sync::watch;
+
     use super::*;
     use swarm_model::fuzz::sample;
     use swarm_model::node::{Node, Role};
@@ -258,11 +256,12 @@ mod tests {
         };
         let views = watch::Sender::new(with(None));
         let served = async || panic!("a node that is not a member was served");
-        while_member(views.subscribe(), id, served()).await;
+        while_member(views.subscribe().into(), id, served()).await;
 
         views.send_replace(with(Some(sample::node(id, Role::Worker))));
-        while_member(views.subscribe(), id, async {}).await;
-        let mut serving = Box::pin(while_member(views.subscribe(), id, std::future::pending()));
+        while_member(views.subscribe().into(), id, async {}).await;
+        let mut serving =
+            Box::pin(while_member(views.subscribe().into(), id, std::future::pending()));
         assert!(futures::poll!(&mut serving).is_pending(), "the member is no longer served");
         views.send_replace(with(None));
         serving.await;

@@ -10,11 +10,11 @@ use std::time::Duration;
 use swarm_agent::status_table::PublishStatus;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::task::TaskStatus;
-use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::gossip::{Gossip, StatusKey};
+use swarm_net::views::Views;
 use swarm_raft::pacing;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::core::Core;
@@ -30,7 +30,7 @@ const PAUSES: u32 = 100;
 pub(crate) struct StatusGossip {
     gossip: Gossip,
     node: NodeId,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     waiting: Mutex<BTreeMap<TaskId, (Instant, TaskStatus)>>,
     news: Notify,
 }
@@ -67,7 +67,7 @@ impl StatusGossip {
 
     /// Returns whether statuses still wait.
     fn publish_overdue(&self) -> bool {
-        let view = self.views.borrow().clone();
+        let view = self.views.peek();
         let patience = PATIENCE + pacing::pause(&view) * PAUSES;
         let mut waiting = self.waiting();
         waiting.retain(|task, (since, status)| {
@@ -101,6 +101,6 @@ impl PublishStatus for StatusGossip {
     }
 
     fn readable(&self, status: TaskStatus) -> TaskStatus {
-        dispatch::wire::readable(&self.views.borrow(), self.node, status)
+        dispatch::wire::readable(&self.views.peek(), self.node, status)
     }
 }

@@ -10,6 +10,7 @@ use swarm_model::event::Event;
 use swarm_model::meta::Revision;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_state::feed::{Feed, Gone};
 use tokio::sync::{broadcast, watch};
 
@@ -59,8 +60,12 @@ pub(crate) struct Publisher {
     /// False on a witness, which has no watchers and little memory.
     pub(crate) keeps_history: bool,
     views: watch::Sender<Arc<View>>,
-    cluster_views: watch::Sender<Arc<View>>,
-    task_views: watch::Sender<Arc<View>>,
+    cluster_views: watch::Sender<()>,
+    /// What [`is_same_cluster`] compares, as last published.
+    cluster: View,
+    task_views: watch::Sender<()>,
+    /// Takes the place of a withdrawn view. No reader sees it.
+    blank: Arc<View>,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
     pub(crate) journal: Journal,
@@ -69,9 +74,9 @@ pub(crate) struct Publisher {
 /// The receiving side: creates receivers.
 #[derive(Debug, Clone)]
 pub(crate) struct Published {
-    views: watch::Receiver<Arc<View>>,
-    cluster_views: watch::Receiver<Arc<View>>,
-    pub(crate) task_views: watch::Receiver<Arc<View>>,
+    views: Views,
+    cluster_views: Views,
+    pub(crate) task_views: Views,
     news: broadcast::Sender<Arc<News>>,
     kept: SharedFeed,
     pub(crate) journal: Journal,
@@ -80,12 +85,14 @@ pub(crate) struct Published {
 /// Creates the sending and the receiving side, starting with the empty state.
 pub(crate) fn channel() -> (Publisher, Published) {
     let (views, viewer) = watch::channel(Arc::new(View::default()));
-    let (cluster_views, cluster_viewer) = watch::channel(viewer.borrow().clone());
-    let (task_views, task_viewer) = watch::channel(viewer.borrow().clone());
+    let (cluster_views, cluster_viewer) = watch::channel(());
+    let (task_views, task_viewer) = watch::channel(());
     let (news, _) = broadcast::channel(NEWS_KEPT);
     let (kept, journal) = (SharedFeed::default(), Journal::default());
     let publisher = Publisher {
         keeps_history: true,
+        cluster: View::default(),
+        blank: Arc::default(),
         views,
         cluster_views,
         task_views,
@@ -93,7 +100,8 @@ pub(crate) fn channel() -> (Publisher, Published) {
         kept: kept.clone(),
         journal: journal.clone(),
     };
-    let (views, cluster_views, task_views) = (viewer, cluster_viewer, task_viewer);
+    let views = Views::from(viewer);
+    let (cluster_views, task_views) = (views.woken_by(cluster_viewer), views.woken_by(task_viewer));
     (publisher, Published { views, cluster_views, task_views, news, kept, journal })
 }
 
@@ -111,24 +119,48 @@ fn is_same_cluster(old: &View, new: &View) -> bool {
         && old.namespaces.all().ptr_eq(new.namespaces.all())
 }
 
+fn cluster_of(view: &View) -> View {
+    let View { cluster, nodes, alerts, log_sinks, autolock, transfers, records, .. } = view.clone();
+    let View { backups, access, removed_nodes, namespaces, .. } = view.clone();
+    let rest = View { backups, access, removed_nodes, namespaces, ..View::default() };
+    View { cluster, nodes, alerts, log_sinks, autolock, transfers, records, ..rest }
+}
+
+/// A new view, its news, and whether they may matter to a task.
+pub(crate) type Update = (View, News, bool);
+
 impl Publisher {
+    /// Like [`Self::publish`], but no reader waits while the update is made, or while the old view is freed.
+    pub(crate) fn replace(&mut self, update: Update) {
+        let _old = self.views.borrow().clone();
+        self.publish(|| update);
+    }
+
     /// Stores the events, then publishes the view, then notifies the listeners. With this order, a notified
     /// listener always finds the change in the view, and a reader of the view always finds the matching events.
-    pub(crate) fn publish(&self, view: Arc<View>, news: News, concerns_tasks: bool) {
-        if !self.keeps_history {
-            self.kept.add(&News::Replaced { at: self.views.borrow().revision });
+    ///
+    /// Readers wait while `update` runs, so it must be short. The old view is withdrawn meanwhile: what no reader
+    /// holds is then changed in place, instead of being copied.
+    pub(crate) fn publish(&mut self, update: impl FnOnce() -> Update) {
+        let mut published = None;
+        self.views.send_modify(|newest| {
+            let before = std::mem::replace(newest, self.blank.clone()).revision;
+            self.journal.withdraw();
+            let (view, news, concerns_tasks) = update();
+            if !self.keeps_history {
+                self.kept.add(&News::Replaced { at: before });
+            }
+            self.kept.add(&news);
+            *newest = Arc::new(view);
+            self.journal.published(newest);
+            published = Some((newest.clone(), news, concerns_tasks));
+        });
+        let Some((view, news, concerns_tasks)) = published else { return };
+        self.task_views.send_if_modified(|()| concerns_tasks);
+        if !is_same_cluster(&self.cluster, &view) {
+            self.cluster = cluster_of(&view);
+            self.cluster_views.send_replace(());
         }
-        self.kept.add(&news);
-        self.journal.published(&view);
-        let old = self.views.send_replace(view.clone());
-        self.task_views.send_if_modified(|newest| {
-            *newest = view.clone();
-            concerns_tasks
-        });
-        self.cluster_views.send_if_modified(|newest| {
-            *newest = view;
-            !is_same_cluster(&old, newest)
-        });
         if concerns_tasks {
             // This fails only if there are no listeners.
             drop(self.news.send(Arc::new(news)));
@@ -138,14 +170,14 @@ impl Publisher {
 
 impl Published {
     pub(crate) fn view(&self) -> Arc<View> {
-        self.views.borrow().clone()
+        self.views.peek()
     }
 
-    pub(crate) fn views(&self) -> watch::Receiver<Arc<View>> {
+    pub(crate) fn views(&self) -> Views {
         self.views.clone()
     }
 
-    pub(crate) fn cluster_views(&self) -> watch::Receiver<Arc<View>> {
+    pub(crate) fn cluster_views(&self) -> Views {
         self.cluster_views.clone()
     }
 

@@ -19,6 +19,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::rpc::{Method, Refusal};
 use swarm_net::transport::{CallError, MessageStream, Peer, Transport};
+use swarm_net::views::Views;
 use swarm_state::feed::Gone;
 use swarm_state::machine::Machine;
 use swarm_state::store::Position;
@@ -34,12 +35,10 @@ use crate::lease::Lease;
 use crate::log_store::LogStore;
 use crate::log_summary::{Outline, OutlineAnswer, Records};
 use crate::machine::{Raft, StateMachine};
-use crate::maintenance;
 use crate::network::Peers;
 use crate::options::{Options, Tables};
 use crate::pacemaker::{Pacemaker, Random};
 use crate::read_rounds::ReadRounds;
-use crate::roles;
 use crate::service::{Guard, Service};
 use crate::snapshot::Snapshots;
 use crate::snapshot_policy::SnapshotSchedule;
@@ -50,6 +49,7 @@ use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Tuner;
 use crate::types::{Id, LogId};
 use crate::write_rounds::WriteRounds;
+use crate::{maintenance, roles};
 
 /// Consensus on this node. Clones are handles to the same instance.
 #[derive(Clone)]
@@ -283,7 +283,7 @@ impl Consensus {
     }
 
     /// The newest applied state. The receiver is notified once per batch of records.
-    pub fn views(&self) -> watch::Receiver<Arc<View>> {
+    pub fn views(&self) -> Views {
         self.inner.published.views()
     }
 
@@ -294,12 +294,12 @@ impl Consensus {
 
     /// Like [`Self::views`], but notifies the receiver only if the cluster's record, the nodes, the log sinks
     /// or the records of namespaces have changed. Other writes do not wake its task.
-    pub fn cluster_views(&self) -> watch::Receiver<Arc<View>> {
+    pub fn cluster_views(&self) -> Views {
         self.inner.published.cluster_views()
     }
 
     /// Like [`Self::views`], but writes of configs that no service or task uses do not notify the receiver.
-    pub fn task_views(&self) -> watch::Receiver<Arc<View>> {
+    pub fn task_views(&self) -> Views {
         self.inner.published.task_views.clone()
     }
 

@@ -65,6 +65,17 @@ impl Journal {
         entries.push(Arc::new(view.clone()), bytes + command_bytes, limit);
     }
 
+    /// Drops the newest view before the next one is made, if it would be dropped afterwards.
+    pub(crate) fn withdraw(&self) {
+        let mut entries = self.lock();
+        if !entries.has_reader
+            && entries.all.back().is_some_and(|it| it.view.resources.all().is_empty())
+        {
+            entries.all.clear();
+            entries.bytes = 0;
+        }
+    }
+
     /// Starts again at a published view, unless the journal has led up to it.
     pub(crate) fn published(&self, view: &Arc<View>) {
         let mut entries = self.lock();

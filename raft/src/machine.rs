@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
-use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use swarm_model::command::Op;
 use swarm_model::event::Event;
@@ -19,6 +19,7 @@ use swarm_state::codec;
 use swarm_state::machine::Machine;
 
 use crate::change_feed::{News, Publisher};
+use crate::journal::Journal;
 use crate::snapshot::Snapshots;
 use crate::snapshot_policy::SnapshotSchedule;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
@@ -26,14 +27,26 @@ use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembershi
 /// openraft with the types of this crate.
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
+/// The most records for one view.
+const BATCH: usize = 256;
+/// Readers wait for a batch with at most this many bytes in one command, and in all. Others may take long.
+const SMALL: (usize, usize) = (2 << 10, 128 << 10);
+
 /// The replicated state on this node.
 #[derive(Debug)]
 pub(crate) struct StateMachine {
+    state: State,
+    publisher: Publisher,
+    snapshots: Snapshots,
+}
+
+#[derive(Debug)]
+struct State {
     machine: Machine,
     last: Option<LogId>,
     members: StoredMembership,
-    publisher: Publisher,
-    snapshots: Snapshots,
+    /// `None` on a witness.
+    journal: Option<Journal>,
     schedule: SnapshotSchedule,
     /// Whether a record since the last published view may matter to a task.
     concerns_tasks: bool,
@@ -49,24 +62,7 @@ fn is_of_unused_config(view: &View, op: &Op) -> bool {
     view.services_with(uses).next().is_none() && view.tasks_with(uses).next().is_none()
 }
 
-impl StateMachine {
-    /// An empty state; openraft restores it from the newest snapshot and the log.
-    pub(crate) fn new(
-        publisher: Publisher,
-        snapshots: Snapshots,
-        schedule: SnapshotSchedule,
-    ) -> Self {
-        Self {
-            schedule,
-            machine: Machine::new(),
-            concerns_tasks: false,
-            last: None,
-            members: StoredMembership::default(),
-            publisher,
-            snapshots,
-        }
-    }
-
+impl State {
     /// Applies one record.
     fn apply_one(&mut self, entry: Entry, events: &mut Vec<Arc<Event>>) -> io::Result<Answer> {
         let at = entry.log_id;
@@ -98,71 +94,94 @@ impl StateMachine {
         };
         self.last = Some(at);
         self.concerns_tasks |= concerns_tasks;
-        if self.publisher.keeps_history {
-            self.publisher.journal.applied(self.machine.view(), bytes);
+        if let Some(journal) = &self.journal {
+            journal.applied(self.machine.view(), bytes);
         }
         Ok(answer)
+    }
+}
+
+impl StateMachine {
+    /// An empty state; openraft restores it from the newest snapshot and the log.
+    pub(crate) fn new(
+        publisher: Publisher,
+        snapshots: Snapshots,
+        schedule: SnapshotSchedule,
+    ) -> Self {
+        let journal = publisher.keeps_history.then(|| publisher.journal.clone());
+        let (machine, last, members, concerns_tasks) = Default::default();
+        Self {
+            state: State { machine, last, members, journal, schedule, concerns_tasks },
+            publisher,
+            snapshots,
+        }
+    }
+
+    /// Applies records up to the first error, publishes one view, and then answers their proposals.
+    fn apply_batch(&mut self, batch: Vec<io::Result<EntryResponder<Types>>>) -> io::Result<()> {
+        let size = |it: &Entry| {
+            if let EntryPayload::Normal(it) = &it.payload { it.command().len() } else { 0 }
+        };
+        let sizes = || batch.iter().flatten().map(|it| size(&it.0));
+        let takes_long = sizes().any(|it| it > SMALL.0) || sizes().sum::<usize>() > SMALL.1;
+        let (state, mut answers, mut result) = (&mut self.state, Vec::new(), Ok(()));
+        let apply = || {
+            let mut events = Vec::new();
+            result = batch.into_iter().try_for_each(|next| {
+                let (entry, responder) = next?;
+                answers.extend(responder.zip(Some(state.apply_one(entry, &mut events)?)));
+                Ok(())
+            });
+            let news =
+                News::Applied { upto: Revision(state.last.map_or(0, |it| it.index)), events };
+            (state.machine.view().clone(), news, std::mem::take(&mut state.concerns_tasks))
+        };
+        if takes_long {
+            self.publisher.replace(apply());
+        } else {
+            self.publisher.publish(apply);
+        }
+        answers.into_iter().for_each(|(responder, answer)| responder.send(answer));
+        result
     }
 
     /// The current state and its position in the log.
     pub(crate) fn export(&self) -> (Machine, Option<LogId>) {
-        (self.machine.clone(), self.last)
+        (self.state.machine.clone(), self.state.last)
     }
 
     fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta { last_log_id: self.last, last_membership: self.members.clone() }
+        SnapshotMeta { last_log_id: self.state.last, last_membership: self.state.members.clone() }
     }
 }
-
-/// Answers to proposals. The answers are sent when the view that contains the changes is published.
-type Answers = Vec<(ApplyResponder<Types>, Answer)>;
 
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = Bytes;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.last, self.members.clone()))
+        Ok((self.state.last, self.state.members.clone()))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let mut events = Vec::new();
-        let mut answers = Answers::new();
-        let mut result = Ok(());
-        while let Some(next) = entries.next().await {
-            let applied = next.and_then(|(entry, responder)| {
-                let answer = self.apply_one(entry, &mut events)?;
-                answers.extend(responder.map(|responder| (responder, answer)));
-                Ok(())
-            });
-            if applied.is_err() {
-                result = applied;
-                break;
-            }
+        let mut batches = entries.ready_chunks(BATCH);
+        while let Some(batch) = batches.next().await {
+            self.apply_batch(batch)?;
         }
-        if let Some(last) = self.last {
-            let upto = Revision(last.index);
-            let view = Arc::new(self.machine.view().clone());
-            let concerns_tasks = std::mem::take(&mut self.concerns_tasks);
-            self.publisher.publish(view, News::Applied { upto, events }, concerns_tasks);
-        }
-        for (responder, answer) in answers {
-            responder.send(answer);
-        }
-        result
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let (machine, meta) = (self.machine.clone(), self.meta());
-        self.schedule.begun();
+        let (machine, meta) = (self.state.machine.clone(), self.meta());
+        self.state.schedule.begun();
         Builder {
             machine,
             meta,
             snapshots: self.snapshots.clone(),
-            schedule: self.schedule.clone(),
+            schedule: self.state.schedule.clone(),
         }
     }
 
@@ -174,13 +193,12 @@ impl RaftStateMachine<Types> for StateMachine {
         // The snapshot is stored only after the state has been restored from it, so that invalid bytes never
         // replace the old snapshot.
         self.snapshots.save(meta.clone(), bytes).await?;
-        self.machine = machine;
-        self.last = meta.last_log_id;
-        self.members = meta.last_membership.clone();
-        let at = Revision(self.last.map_or(0, |last| last.index));
-        self.machine.advance(at);
-        let view = Arc::new(self.machine.view().clone());
-        self.publisher.publish(view, News::Replaced { at }, true);
+        self.state.machine = machine;
+        self.state.last = meta.last_log_id;
+        self.state.members = meta.last_membership.clone();
+        let at = Revision(self.state.last.map_or(0, |last| last.index));
+        self.state.machine.advance(at);
+        self.publisher.replace((self.state.machine.view().clone(), News::Replaced { at }, true));
         Ok(())
     }
 

@@ -3,14 +3,13 @@
 //! leadership.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{ChangeMembers, RaftMetrics, ServerState};
-use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
+use swarm_net::views::Views;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +29,7 @@ const SETTLE_AFTER: Duration = Duration::from_secs(1);
 pub(crate) fn start(
     raft: &Raft,
     roles: Roles,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     tuner: Tuner,
     schedule: SnapshotSchedule,
     tasks: &TaskGroup,

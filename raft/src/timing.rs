@@ -13,11 +13,10 @@ use openraft::type_config::alias::WatchReceiverOf;
 use swarm_model::id::NodeId;
 use swarm_model::node::NodeLink;
 use swarm_model::timing::Timing;
-use swarm_model::view::View;
 use swarm_net::allowance;
 use swarm_net::late::Late;
 use swarm_net::transport::Transport;
-use tokio::sync::watch;
+use swarm_net::views::Views;
 use tokio::time::Instant;
 
 use crate::types::Types;
@@ -79,7 +78,7 @@ pub(crate) struct Tuner {
 /// The voters and the pinned step.
 struct Replica {
     server: WatchReceiverOf<Types, RaftServerMetrics<Types>>,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
 }
 
 /// The round trip that a voter assumes at least. It serves all `nodes`, so its heartbeats wait behind their
@@ -94,7 +93,7 @@ impl Replica {
             let server = self.server.borrow_watched();
             server.membership_config.voter_ids().any(|id| id == server.id)
         };
-        queueing(if votes { self.views.borrow().nodes.len() } else { 0 })
+        queueing(if votes { self.views.peek().nodes.len() } else { 0 })
     }
 }
 
@@ -112,7 +111,7 @@ impl Tuner {
     pub(crate) fn follow(
         &self,
         server: WatchReceiverOf<Types, RaftServerMetrics<Types>>,
-        views: watch::Receiver<Arc<View>>,
+        views: Views,
     ) {
         self.replica.set(Replica { server, views });
     }
@@ -128,7 +127,7 @@ impl Tuner {
         }
         // An answer needs two round trips, but only one save.
         let longest = (self.longest() + self.save_time.recent() / 2).max(replica.queueing());
-        let pinned = replica.views.borrow().cluster.as_ref().and_then(|it| it.spec.timing);
+        let pinned = replica.views.peek().cluster.as_ref().and_then(|it| it.spec.timing);
         steps().choose(now, longest, pinned)
     }
 

@@ -1,5 +1,5 @@
-//! One cluster of many real nodes, each in a network namespace: they join, idle, run global services, and lose a
-//! tenth.
+//! One cluster of many real nodes, each in a network namespace: they join, idle, run global services, get a
+//! network, and lose a tenth.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 use swarm_model::id::NodeId;
 use swarm_model::node::{Reachability, Role};
+use swarm_model::reference::NetworkReference;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_native::types::{NodeEntry, ServiceEntry, Written};
 use tokio::time::sleep;
@@ -17,7 +18,7 @@ use super::processor_time::processor_time;
 use super::report::{Report, Row};
 use super::samples::{Samples, Span};
 use crate::real::site::{self, Site};
-use crate::real::{Cluster, NodeProcess, Stopwatch, processes, spec, wait_until};
+use crate::real::{Cluster, NodeProcess, Stopwatch, Swarm, processes, spec, wait_until};
 
 /// The default number of nodes. The targets for times and for the leader apply up to this size.
 pub const NODES: usize = 60;
@@ -45,6 +46,7 @@ pub async fn run(count: usize, runs: usize, report: &mut Report) -> Result<()> {
     for number in 0..MANAGERS {
         site.start(&mut cluster, (number > 0).then_some(Role::Manager)).await?;
     }
+    let term = cluster.nodes()[0].info().await?.term;
     let mut joining = grow(&site, &mut cluster, count / 2).await?;
     let half = idle(&cluster).await?;
     joining += grow(&site, &mut cluster, count).await?;
@@ -66,7 +68,68 @@ pub async fn run(count: usize, runs: usize, report: &mut Report) -> Result<()> {
             false => plain(&what, Span(time).to_string()),
         });
     }
-    lose_a_tenth(&mut cluster, report).await
+    connect(&cluster, report).await?;
+    lose_a_tenth(&mut cluster, report).await?;
+    let elections = cluster.nodes()[0].info().await?.term.0 - term.0;
+    let row = plain("elections, in the whole run", elections.to_string());
+    report.add(Row { target: "0".to_owned(), met: Some(elections == 0), ..row });
+    Ok(())
+}
+
+/// Runs a server on each node in one network, and then a client on each node that fetches from three of them.
+async fn connect(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    let watch = Stopwatch::start();
+    let words = ["network", "create", "--subnet", "10.77.0.0/16", "shop"];
+    let id = Swarm::at(&cluster.nodes()[0].dir, &words).run().await?.ok()?;
+    let network = NetworkReference {
+        network: id.trim().parse()?,
+        name: "shop".to_owned(),
+        aliases: Vec::new(),
+        address: None,
+    };
+    let service = |name, script: &str| {
+        let mut spec = containers::service(name, 1)?;
+        let program = spec.task_template.runtime.program_mut();
+        program.command = ["/bin/sh", "-c", script].map(str::to_owned).into();
+        program.networks = vec![network.clone()];
+        anyhow::Ok(spec)
+    };
+    global(cluster, service("server", "exec busybox httpd -f")?).await?;
+    report.add(plain(
+        "first network → a global service runs in it",
+        Span(watch.elapsed()).to_string(),
+    ));
+
+    let clients = service(
+        "clients",
+        "for n in 1 2 3; do busybox wget -qO- http://server/version || exit; done",
+    )?;
+    let (mut client, watch) = (cluster.client(0), Stopwatch::start());
+    client
+        .post::<Written>(
+            "/v1/services/create",
+            &ServiceSpec { mode: ServiceMode::GlobalJob {}, ..clients },
+        )
+        .await?;
+    wait_until("all clients have their answers", PATIENCE, async || {
+        let counts = client
+            .get::<ServiceEntry>("/v1/services/clients?stale=true")
+            .await
+            .ok()?
+            .service_status;
+        (usize::try_from(counts.completed_tasks) == Ok(cluster.len())).then_some(())
+    })
+    .await?;
+    report.add(plain(
+        "a client on each node has three answers from it",
+        Span(watch.elapsed()).to_string(),
+    ));
+    let [traffic, cpu, _] = idle(cluster).await?[2];
+    report.add(plain(
+        "idle with the network: median worker",
+        format!("{traffic:.0} MB a day, {cpu:.2} % of a core"),
+    ));
+    Ok(())
 }
 
 fn plain(what: &str, figure: String) -> Row {

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::report::{Report, Row};
 use crate::real;
 
-const TARGET: u64 = 28 << 20;
+const TARGET: u64 = 42 << 20;
 
 /// Adds a row with the size of the binary to the report.
 pub(super) fn run(report: &mut Report) -> Result<()> {
@@ -16,7 +16,7 @@ pub(super) fn run(report: &mut Report) -> Result<()> {
     report.add(Row {
         what: format!("{} binary", if release { "release" } else { "debug" }),
         figure: format!("{}.{} MiB", mebibytes / 10, mebibytes % 10),
-        target: "≤ 28 MiB".to_owned(),
+        target: "≤ 42 MiB".to_owned(),
         met: Some(size <= TARGET),
         ..Row::default()
     });

@@ -171,6 +171,26 @@ async fn a_starting_daemon_replaces_keys_that_its_peer_no_longer_uses() -> Resul
     .await
 }
 
+#[test(needs(CONTAINERS, NETWORKS))]
+async fn a_new_data_plane_gets_keys_from_a_node_without_a_daemon() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let manager = Client::new(&dir.join(DATA_PLANE));
+    let answers = async || match manager.ask(&Request::Measure, SOON) {
+        Ok(Response::Status(status)) => status.peers.into_values().next()?.round_trip_us,
+        Ok(_) | Err(_) => None,
+    };
+    run(&dir, "network create shop").await?;
+    wait_until("the worker answers", SOON, answers).await?;
+    cluster.node(1).kill()?;
+    cluster.node(0).kill()?;
+    manager.ask(&Request::End, SOON)?;
+    let has_ended = async || (!swarm_network::is_running(&dir.join(DATA_PLANE))).then_some(());
+    wait_until("the data plane has ended", SOON, has_ended).await?;
+    cluster.node(0).restart()?;
+    wait_until("the worker answers again", SOON, answers).await.map(drop)
+}
+
 /// Downloads the file of each server. One of the two servers is on the other node.
 async fn downloads_are_intact(dir: &Path) -> Result<()> {
     for slot in 1..=2 {

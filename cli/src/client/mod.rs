@@ -31,6 +31,7 @@ use http::{HeaderMap, Method};
 use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swarm_model::backoff::Backoff;
 use swarm_model::id::RequestId;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
@@ -39,10 +40,10 @@ use swarm_native::types::Written;
 use swarm_net::task::TaskGroup;
 use tokio::time::{Instant, sleep};
 
+use self::connection::{Reply, SendError};
+use self::destination::{Destination, Server};
 use crate::exit::{Exit, Failure};
 use crate::output;
-use connection::{Reply, SendError};
-use destination::{Destination, Server};
 
 /// Maximum time for a request, retries included. The daemon reports a missing quorum earlier, even if the voters
 /// are far away: this limit is only for a daemon that hangs.
@@ -280,7 +281,7 @@ impl Client {
         deadline: Duration,
     ) -> Result<Reply, Failure> {
         let end = Instant::now() + deadline;
-        let mut pause = RETRY_PAUSE;
+        let mut retry = Backoff::new((RETRY_PAUSE, RETRY_PAUSE_MAX), std::process::id().into());
         let mut lost: Option<String> = None;
         let mut back_by: Option<Instant> = None;
         loop {
@@ -309,11 +310,11 @@ impl Client {
                 Err(_elapsed) => return Err(too_slow(&self.destination)),
             };
             let is_final = lost.is_none() || matches!(error, SendError::Gone(_));
+            let pause = retry.pause();
             if is_final || Instant::now() + pause >= end {
                 return Err(error.into_failure(&self.destination));
             }
             sleep(pause).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
     }
 

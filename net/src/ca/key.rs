@@ -67,6 +67,15 @@ impl NodeKey {
         certificate::ed25519(self.pair()?.der_bytes())
     }
 
+    /// Signs `text`, which must begin with words that name its purpose.
+    ///
+    /// # Errors
+    /// When the key is damaged.
+    pub fn sign(&self, text: &[u8]) -> Result<Vec<u8>, Error> {
+        rcgen::SigningKey::sign(&self.pair()?, text)
+            .map_err(|error| Error::certificate("signature", error))
+    }
+
     /// Derives a secret for one `purpose` from the private key. The secret therefore stays the same across
     /// restarts.
     pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {

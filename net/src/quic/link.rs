@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quinn::{Connection, VarInt};
+use swarm_model::backoff::doubled;
 use swarm_model::id::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -131,7 +132,7 @@ impl Link {
         self.state.send_modify(|state| {
             let (first, longest) = limits::BACK_OFF;
             let longest = if is_metered { limits::METERED_PAUSE } else { longest };
-            let wait = first.saturating_mul(1 << state.failures.min(10)).min(longest);
+            let wait = doubled((first, longest), state.failures.min(10));
             state.failures = state.failures.saturating_add(1);
             state.phase = Phase::Down { retry_at: Instant::now() + wait, fault: Some(fault) };
         });

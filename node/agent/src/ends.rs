@@ -73,7 +73,7 @@ impl Agent {
         tasks: impl IntoIterator<Item = TaskId>,
         failure: Option<&store::Error>,
     ) {
-        let (board, view) = (&self.options.board, self.options.views.borrow().clone());
+        let (board, view) = (&self.options.board, self.options.views.peek());
         for task in tasks {
             let Some(record) = self.entries.get(&task).map(|entry| &entry.record) else { continue };
             let Some(end) = record.ended.clone() else { continue };

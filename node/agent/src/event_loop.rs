@@ -76,7 +76,7 @@ impl Agent {
                     self.release(None).await;
                 }
                 true = async { views.changed().await.is_ok() }, if !self.late.is_empty() => {
-                    let view = views.borrow_and_update().clone();
+                    let view = views.newest();
                     let arrived = self.late.extract_if(.., |_, it| has_configs(&view, it));
                     let arrived = arrived.map(|(_, assignment)| assignment).collect();
                     self.assign(arrived).await;
@@ -243,7 +243,7 @@ impl Agent {
     /// rejected instead, unless a sync has failed: a later daemon may then find the assignment, and start it.
     pub(crate) fn announce_unstored(&mut self, failure: &store::Error) {
         const WHY: &str = "the node cannot store assignments: its disk is full or broken";
-        let (view, now) = (self.options.views.borrow().clone(), self.options.clock.now());
+        let (view, now) = (self.options.views.peek(), self.options.clock.now());
         let may_be_stored = matches!(failure, store::Error::Poisoned { .. });
         for task in self.unstored.clone() {
             let is_held = |entry: &&mut Entry| matches!(entry.life, Life::Held(_));
@@ -343,7 +343,7 @@ impl Agent {
 
     /// The ports that the cluster has recorded for this task, or for the previous task in its slot on this node.
     fn former_ports(&self, assignment: &Assignment) -> Vec<Port> {
-        let view = self.options.views.borrow();
+        let view = self.options.views.peek();
         let slot = view.tasks_in(assignment.service, assignment.slot);
         let here = |task: &&Arc<Task>| {
             task.node == Some(self.options.node) && !task.status.ports.is_empty()
@@ -387,7 +387,7 @@ impl Agent {
     /// # Errors
     /// When one of the configs is an invalid template.
     fn configs(&self, assignment: &Assignment) -> Result<Option<Configs>, String> {
-        let view = self.options.views.borrow();
+        let view = self.options.views.peek();
         if !has_configs(&view, assignment) {
             return Ok(None);
         }

@@ -53,8 +53,8 @@ use swarm_model::id::{NodeId, TaskId};
 use swarm_model::node_settings::Devices;
 use swarm_model::task::{Restarts, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
-use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
+use swarm_net::views::Views;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{AdoptedState, Exit, Failure, Registry, Started, TaskRuntime};
 use swarm_state::store::{self, AgentTable, AgentWrite};
@@ -113,7 +113,7 @@ pub struct Options {
     /// The table to which the statuses of tasks are posted.
     pub board: Arc<StatusTable>,
     /// The replica, for the contents of configs and for the cluster's records of the node's tasks.
-    pub views: watch::Receiver<Arc<View>>,
+    pub views: Views,
     /// For timestamps.
     pub clock: Arc<dyn Clock>,
     /// The task group that owns the actors. An actor is the async task that drives one of the node's tasks.
@@ -277,7 +277,7 @@ impl Agent {
             beginning = Beginning::restart(&restarts, restart::rest_of_delay(&restarts, now));
         }
         // A task that has run may have no run directory: a wait or a power cut can leave none.
-        let recorded = self.options.views.borrow().tasks.get(&task).map(|it| it.status.state);
+        let recorded = self.options.views.peek().tasks.get(&task).map(|it| it.status.state);
         let has_run = record.restarts.is_some() || recorded == Some(ObservedState::Running);
         if matches!(beginning, Beginning::Rebooted | Beginning::Restart { .. })
             || has_run && matches!(beginning, Beginning::Fresh)
@@ -297,7 +297,7 @@ impl Agent {
 
     /// Posts that the program of a task does not run, and is about to be started again.
     fn announce_restart(&self, task: TaskId, restarts: Restarts, status: TaskStatus) {
-        let recorded = self.options.views.borrow().tasks.get(&task).map(|it| it.status.state);
+        let recorded = self.options.views.peek().tasks.get(&task).map(|it| it.status.state);
         let reached = recorded.filter(|state| !state.is_terminal()).unwrap_or_default();
         self.options.board.publish_restarts(task, restarts, reached);
         self.options.board.post(task, status);

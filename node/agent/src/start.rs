@@ -108,7 +108,7 @@ impl TaskActor {
 
     /// Whether the leader would now move the task to another node, without counting a restart.
     async fn can_move(&self) -> bool {
-        let (view, task) = (self.views.borrow().clone(), self.launch.task);
+        let (view, task) = (self.views.peek(), self.launch.task);
         (self.wanted() == DesiredState::Running || awaits_predecessor(&view, task))
             && swarm_control::moves_if_rejected(&view, task, self.clock.now())
             && self.leader.answers().await
@@ -262,7 +262,7 @@ impl TaskActor {
 
     /// Whether the task replaces a crashed one, and no other node can take it.
     fn is_pinned_restart(&self) -> bool {
-        let (view, task) = (self.views.borrow().clone(), self.launch.task);
+        let (view, task) = (self.views.peek(), self.launch.task);
         view.tasks.get(&task).is_some_and(|it| it.restart.attempts > 0)
             && !swarm_control::moves_if_rejected(&view, task, self.clock.now())
     }
@@ -270,7 +270,7 @@ impl TaskActor {
     /// Waits until the task may write to its volumes. Returns false if the task is told to stop first.
     async fn await_volume_record(&mut self) -> bool {
         let (gate, views) = (self.volume_gate.clone(), self.views.clone());
-        if gate.is_open(&views.borrow()) {
+        if gate.is_open(&views.peek()) {
             return true;
         }
         self.post(ObservedState::Starting, AWAITS_RECORD);
@@ -323,7 +323,7 @@ impl TaskActor {
                 () = self.wait_for(DesiredState::Shutdown) => return Ok(false),
             }
         }
-        let view = self.views.borrow().clone();
+        let view = self.views.peek();
         match crate::data::folders::missing(&view, task, work).await {
             None => Ok(true),
             Some(Missing::Vanished(why)) => Err(Hindrance::Waits(Awaited::Repair, why)),
@@ -340,7 +340,7 @@ impl TaskActor {
         };
         let mut is_posted = false;
         loop {
-            let view = views.borrow_and_update().clone();
+            let view = views.newest();
             let is_open = match view.tasks.get(&task).map(|it| it.status.state) {
                 Some(ObservedState::Running) => true,
                 Some(_) => crate::data::folders::unrecorded(&view, task, work).await?.is_empty(),
@@ -373,9 +373,9 @@ impl TaskActor {
         {
             return Err(Hindrance::Waits(Awaited::Node, why));
         }
-        let recorded = self.volume_gate.recorded(&self.views.borrow());
+        let recorded = self.volume_gate.recorded(&self.views.peek());
         if let Some(volume) = order.volumes.first_missing(&order.spec, recorded).await {
-            let service = self.views.borrow().services.get(&record.assignment.service).cloned();
+            let service = self.views.peek().services.get(&record.assignment.service).cloned();
             let namespace = service.map(|it| it.spec.namespace.clone()).unwrap_or_default();
             let why =
                 swarm_data::lost_data::vanished(&namespace, &volume, &self.launch.service_name);

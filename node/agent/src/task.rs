@@ -19,7 +19,7 @@ use swarm_model::runtime::Signal;
 use swarm_model::task::{ExitStatus, Restarts, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
-use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_runtime::hindrance::Hindrance;
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 use tokio::sync::watch;
@@ -89,7 +89,7 @@ pub(crate) struct TaskActor {
     /// For timestamps.
     pub(crate) clock: Arc<dyn Clock>,
     /// The replica, with the cluster's record of the task.
-    pub(crate) views: watch::Receiver<Arc<View>>,
+    pub(crate) views: Views,
     /// The task's desired state.
     pub(crate) desired: watch::Receiver<DesiredState>,
     /// Keeps the task's image on this node.
@@ -158,7 +158,7 @@ impl TaskActor {
         if !self.had_turn || !end.containers.is_empty() {
             return End::Over(end);
         }
-        let known = (self.views.borrow().clone(), self.renewer.records.borrow().clone());
+        let known = (self.views.peek(), self.renewer.records.borrow().clone());
         match restart::decide(&*self.leader, known, &end, self.healthy_since).await {
             Some(restarts) => End::Restart(end, restarts),
             None => End::Over(end),

@@ -3,8 +3,9 @@
 //! The leader fills this table, and drops the table at the end of the term. The scheduler excludes nodes only for
 //! images in the table. Any other image is simply tried, and a node that cannot run the image rejects the task.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use swarm_model::feature::{Feature, base_name};
 use swarm_model::service::Service;
 use swarm_model::view::View;
 
@@ -29,12 +30,10 @@ impl Platforms {
 
     /// Removes the images that no service of `view` uses.
     pub fn retain_used(&mut self, view: &View) {
-        let services = view.services.values();
-        let used: BTreeSet<&str> = services
-            .flat_map(|service| service.template.runtime.images())
-            .map(String::as_str)
-            .collect();
-        self.0.retain(|image, _| used.contains(image.as_str()));
+        self.0.retain(|image, _| {
+            let mut users = view.services_with(Feature::Image(base_name(image)));
+            users.any(|it| it.template.runtime.images().any(|it| it == image))
+        });
     }
 
     /// The architectures that cannot run tasks of `service`. If no node of the cluster can run the tasks, the

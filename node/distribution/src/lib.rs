@@ -246,8 +246,9 @@ impl NodeImages {
         // Users load images on managers, which may not have reported it yet.
         let is_manager =
             |node| view.nodes.get(&node).is_some_and(|it| it.spec.role == Role::Manager);
+        let users = users(&view, self.tenant(), image);
         let source = |node: NodeId| -> Arc<dyn Source> {
-            let states: Vec<_> = tasks_with(&view, node, self.tenant(), image).collect();
+            let states = users.get(&node).map_or(&[][..], Vec::as_slice);
             let is_user = !states.is_empty() && arch(node) == arch(cluster.id());
             let known = peer::Known {
                 is_user,
@@ -389,20 +390,26 @@ pub fn tenant_of(view: &View, task: &swarm_model::task::Task) -> Option<Tenant> 
     view.namespaces.tenant(&view.services.get(&task.service)?.spec.namespace)
 }
 
-/// The states of the tasks of `tenant` on `node` that name `image`, with its digest or only with its tag.
-fn tasks_with<'a>(
-    view: &'a View,
-    node: NodeId,
+/// The states of the tasks of `tenant` on each node that name `image`, with its digest or only with its tag.
+fn users(
+    view: &View,
     tenant: Option<Tenant>,
-    image: &'a Reference,
-) -> impl Iterator<Item = ObservedState> + 'a {
+    image: &Reference,
+) -> BTreeMap<NodeId, Vec<ObservedState>> {
     let tagged = image.tagged();
     let is_same = move |name: &str| {
         name.parse::<Reference>().is_ok_and(|it| it == *image || Some(&it) == tagged.as_ref())
     };
-    view.tasks_on(node)
-        .filter(move |task| task.images().any(|it| is_same(it)) && tenant_of(view, task) == tenant)
-        .map(|task| task.status.state)
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for task in view.tasks_with(Feature::Image(base_name(&image.to_string()))) {
+        if let Some(node) = task.node
+            && task.images().any(|it| is_same(it))
+            && tenant_of(view, task) == tenant
+        {
+            all.entry(node).or_default().push(task.status.state);
+        }
+    }
+    all
 }
 
 #[cfg(test)]

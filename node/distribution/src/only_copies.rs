@@ -1,7 +1,6 @@
 //! Finds the images that would be lost with this node: no registry and no other node has them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,7 +9,7 @@ use swarm_model::id::NodeId;
 use swarm_model::image_copies::{key, loaded_images};
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
-use tokio::sync::watch;
+use swarm_net::views::Views;
 use tokio::time::timeout;
 
 use crate::{NodeImages, familiar, peer};
@@ -20,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 impl NodeImages {
     /// The names of the images that only this node has, of those that have a tag or that services run.
-    pub async fn only_here(&self, mut views: watch::Receiver<Arc<View>>) -> Vec<String> {
+    pub async fn only_here(&self, mut views: Views) -> Vec<String> {
         let Some(cluster) = self.cluster() else { return Vec::new() };
         let (own, store) = (cluster.id(), self.here().clone());
         let tagged = move || -> Vec<(Reference, Digest)> {
@@ -38,7 +37,7 @@ impl NodeImages {
             only.map(|image| familiar(image.name)).collect()
         };
         drop(timeout(PATIENCE, views.wait_for(|view| uncopied(view).is_empty())).await);
-        let view = views.borrow().clone();
+        let view = views.peek();
         let mut names = uncopied(&view);
         for (tag, digest) in tagged {
             if is_known_elsewhere(&view, &key(self.tenant(), &digest.to_string()), own) {

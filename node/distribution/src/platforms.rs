@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use swarm_control::{Lacks, Platforms};
 use swarm_images::{Reference, machines_without};
+use swarm_model::feature::{Feature, base_name};
 use swarm_model::service::Service;
 use swarm_model::view::View;
 use tokio::time::timeout;
@@ -28,7 +29,7 @@ pub fn is_mixed(view: &View) -> bool {
 
 /// Whether a task with `image` was placed on a node.
 fn is_in_use(view: &View, image: &str) -> bool {
-    let mut tasks = view.nodes.keys().flat_map(|node| view.tasks_on(*node));
+    let mut tasks = view.tasks_with(Feature::Image(base_name(image))).filter(|it| it.holds_node());
     tasks.any(|task| task.template.runtime.images().any(|used| used == image))
 }
 

@@ -18,7 +18,7 @@ use swarm_runtime::hindrance::{Awaited, Hindrance};
 use tokio::time::Instant;
 
 use crate::image_provider::{Image, ImageProvider, Progress, Trust};
-use crate::{NodeImages, Running, SIGNATURE_PATIENCE, not_provided, nowhere, tasks_with};
+use crate::{NodeImages, Running, SIGNATURE_PATIENCE, not_provided, nowhere};
 
 /// Minimum time between two progress messages of a download.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(500);
@@ -93,7 +93,7 @@ impl NodeImages {
         let pause = cluster.pause();
         for _ in 0..LAG_PAUSES {
             rest(pause).await;
-            if tasks_with(&cluster.view(), cluster.id(), self.tenant(), name).next().is_some() {
+            if crate::users(&cluster.view(), self.tenant(), name).contains_key(&cluster.id()) {
                 break;
             }
         }

@@ -32,7 +32,7 @@ struct Term {
 
 impl Term {
     fn holds(&self, value: Option<&str>) -> bool {
-        self.values.iter().any(|wanted| Some(wanted.as_str()) == value) == self.is_equal
+        swarm_model::labels::passes(value, &self.values, !self.is_equal)
     }
 }
 

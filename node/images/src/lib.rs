@@ -74,8 +74,5 @@ pub use usage::{ImageUsage, Usage};
 
 /// Files in tar archives with their metadata, for other crates.
 pub mod files {
-    pub use crate::layer::{
-        Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, inflate, open, unpack_files as unpack,
-        unpack_volume,
-    };
+    pub use crate::layer::{inflate, unpack_files as unpack, unpack_volume};
 }

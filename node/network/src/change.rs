@@ -3,7 +3,7 @@
 //! size of the cluster. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
 use swarm_model::endpoint::Balance;
@@ -13,7 +13,8 @@ use swarm_model::port::Protocol;
 use crate::guard::Membership;
 use crate::list_edit::ListEdit;
 use crate::topology::{
-    Endpoint, LocalTask, Network, PublishedPort, Sandbox, Service, ServiceKey, Services, Topology,
+    Endpoint, Identity, LocalTask, Network, PublishedPort, Sandbox, Service, ServiceKey, Services,
+    Topology,
 };
 
 /// The changed entries of a map. The value `None` removes the entry.
@@ -21,9 +22,19 @@ type Entries<K, V> = Vec<(K, Option<V>)>;
 
 type PortKey = (Protocol, u16);
 
+/// All other nodes: see [`Topology`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Nodes {
+    peers: BTreeMap<NodeId, SocketAddr>,
+    metered: BTreeSet<NodeId>,
+    identities: BTreeMap<NodeId, Identity>,
+    closed: BTreeSet<SocketAddrV4>,
+}
+
 /// The difference to the next topology.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Change {
+    nodes: Option<Nodes>,
     services: BTreeMap<ObjectId, Entries<ServiceKey, Service>>,
     ports: Entries<PortKey, PublishedPort>,
     forwards: Entries<Ipv4Addr, Vec<PublishedPort>>,
@@ -85,7 +96,7 @@ fn with(network: &Network, services: Services) -> Network {
 }
 
 impl Change {
-    /// The change from `old` to `new`; `None` if the two topologies differ in their networks, peers or
+    /// The change from `old` to `new`; `None` if the two topologies differ in their networks or
     /// IPv6 settings. Both may be the same part of two larger topologies.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology {
@@ -108,14 +119,14 @@ impl Change {
             floating,
             floating_ports,
             metered,
+            identities,
         } = new;
-        let is_alike = (peers, closed, ipv6, lans)
-            == (&old.peers, &old.closed, &old.ipv6, &old.lans)
+        let is_alike = (&closed.own, closed.tunnels, ipv6, lans)
+            == (&old.closed.own, old.closed.tunnels, &old.ipv6, &old.lans)
             && (tenants, sandbox) == (&old.tenants, &old.sandbox)
             && (has_guards, guarded_ports, node_access)
                 == (&old.has_guards, &old.guarded_ports, &old.node_access)
-            && (floating, floating_ports, metered)
-                == (&old.floating, &old.floating_ports, &old.metered)
+            && (floating, floating_ports) == (&old.floating, &old.floating_ports)
             && networks.keys().eq(old.networks.keys());
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {
             let is_same = with(old, Services::new()) == with(new, Services::new());
@@ -124,7 +135,15 @@ impl Change {
         let both = is_alike.then(|| old.networks.values().zip(networks))?;
         let mut services: BTreeMap<_, _> = both.map(of_network).collect::<Option<_>>()?;
         services.retain(|_, changed| !changed.is_empty());
+        let has_nodes = (peers, metered, identities, &closed.known)
+            != (&old.peers, &old.metered, &old.identities, &old.closed.known);
         Some(Self {
+            nodes: has_nodes.then(|| Nodes {
+                peers: peers.clone(),
+                metered: metered.clone(),
+                identities: identities.clone(),
+                closed: closed.known.clone(),
+            }),
             services,
             ports: differing(&by_key(&old.ports), &by_key(ports)),
             forwards: differing(&old.forwards, forwards),
@@ -170,6 +189,41 @@ impl Change {
         Some(self)
     }
 
+    /// Adds what `other` changes about the nodes.
+    #[must_use]
+    pub fn with_nodes_of(self, other: Self) -> Self {
+        Self { nodes: other.nodes, ..self }
+    }
+
+    /// Whether a node comes, goes or changes.
+    pub fn has_nodes(&self) -> bool {
+        self.nodes.is_some()
+    }
+
+    /// A change without effect, whose parts have the tasks on `nodes` and the entries that list them.
+    pub(crate) fn touching(of: &Topology, nodes: &BTreeSet<NodeId>) -> Self {
+        let remote = Vec::from_iter(
+            of.remote.iter().filter(|it| nodes.contains(it.1)).map(|it| (*it.0, Some(*it.1))),
+        );
+        let is_there = |task: &Ipv4Addr| remote.binary_search_by_key(task, |it| it.0).is_ok();
+        let leads_there = |port: &PublishedPort| port.targets.iter().any(|it| is_there(it.ip()));
+        let mut change = Self::default();
+        for (id, network) in &of.networks {
+            for (key, service) in network
+                .services
+                .iter()
+                .filter(|it| it.1.tasks.iter().any(|it| is_there(&it.address)))
+            {
+                change.services.entry(*id).or_default().push((*key, Some(service.clone())));
+            }
+        }
+        let ports = of.ports.iter().filter(|it| leads_there(it));
+        change.ports.extend(ports.map(|it| ((it.protocol, it.published), Some(it.clone()))));
+        let forwards = of.forwards.iter().filter(|it| it.1.iter().any(leads_there));
+        change.forwards.extend(forwards.map(|it| (*it.0, Some(it.1.clone()))));
+        Self { remote, ..change }
+    }
+
     /// Whether a task comes, goes or changes on any node.
     pub(crate) fn has_tasks(&self) -> bool {
         !self.tasks.is_empty() || !self.remote.is_empty()
@@ -177,11 +231,15 @@ impl Change {
 
     /// Applies the change.
     pub fn apply(&self, topology: &mut Topology) {
-        self.apply_except_nodes(topology);
+        self.apply_except_remote(topology);
         replace(&mut topology.remote, &self.remote);
     }
 
-    fn apply_except_nodes(&self, topology: &mut Topology) {
+    fn apply_except_remote(&self, topology: &mut Topology) {
+        if let Some(it) = self.nodes.clone() {
+            (topology.peers, topology.metered) = (it.peers, it.metered);
+            (topology.identities, topology.closed.known) = (it.identities, it.closed);
+        }
         let Topology { networks, ports, forwards, .. } = topology;
         for (id, entries) in &self.services {
             if let Some(network) = networks.get_mut(id) {
@@ -240,7 +298,7 @@ impl Change {
             part
         };
         let mut before = part(topology);
-        self.apply_except_nodes(topology);
+        self.apply_except_remote(topology);
         let mut after = part(topology);
         // Balancing depends on the node of every listed task, so both partial topologies also need the nodes of
         // unchanged tasks.

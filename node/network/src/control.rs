@@ -23,7 +23,7 @@ use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
 use crate::floating::Standing;
-use crate::frames::{Start, Ticket};
+use crate::frames::{Credentials, Start, Ticket};
 use crate::time::pause_before_connect;
 use crate::topology::Topology;
 use crate::{Change, device};
@@ -47,6 +47,9 @@ pub enum Request {
     Status,
     /// Measures the paths to all nodes, and reports the state.
     Measure,
+    /// Lets the data plane speak for its node, and replaces the keys from the time of an earlier daemon.
+    /// A fenced node has no credentials.
+    Identify(Option<Box<Credentials>>),
     /// Replaces the topology.
     Set(Box<Topology>),
     /// Applies a change to the current topology.
@@ -132,13 +135,10 @@ pub enum Response {
 
 /// The revision of the messages that describe a topology. It tells apart builds with the same version. It
 /// must stay below 32, where the first bytes of JSON begin.
-pub const PROTOCOL: u8 = 6;
-
-/// With more peers than this, a data plane [asks for the keys](PeerStatus::wants_key) that its packets need.
-pub const FEW_PEERS: usize = 16;
+pub const PROTOCOL: u8 = 7;
 
 /// Keys are replaced after this time.
-pub const KEY_LIFETIME: Duration = Duration::from_secs(3600);
+pub(crate) const KEY_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// The state of a data plane.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -189,9 +189,9 @@ pub struct PeerStatus {
     pub is_silent: bool,
     /// Whether frames to the node go through the mesh, because the direct path does not answer.
     pub is_relayed: bool,
-    /// Whether the path has a metered link. Keys are then agreed on only when packets need them.
+    /// Whether the path has a metered link.
     pub is_metered: bool,
-    /// Whether packets need a new key. Only set on a metered path, or with more than [`FEW_PEERS`].
+    /// Whether the daemon should exchange tickets, because the node does not answer on the direct path.
     pub wants_key: bool,
     /// The round trip in microseconds; `None` before the first answer, and if a measurement got no answer.
     pub round_trip_us: Option<u64>,

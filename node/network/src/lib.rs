@@ -38,7 +38,7 @@ pub mod topology;
 
 pub use change::Change;
 pub use dns::DNS_SERVER;
-pub use frames::{Cipher, Start, Ticket};
+pub use frames::{Cipher, Credentials, Start, Ticket};
 pub use listen::listen_inside;
 pub use occupant::{Publisher, occupant};
 pub use plane::{

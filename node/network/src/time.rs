@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use rustix::time::{ClockId, clock_gettime};
+
 #[cfg(test)]
 thread_local! {
     /// The time of the simulation that runs on this thread, if any.
@@ -16,6 +18,12 @@ pub(crate) fn now() -> Instant {
         return now;
     }
     Instant::now()
+}
+
+/// A number that rises with each call, in all processes, until the machine restarts.
+pub(crate) fn sequence() -> u64 {
+    let time = Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default();
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Waits after `accept` has failed. If the process has run out of file descriptors, an immediate retry would fail

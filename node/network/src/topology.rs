@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
 use swarm_model::port::Protocol;
+use swarm_model::public_key::PublicKey;
 use swarm_model::subnet::Subnet;
 
 use crate::dns::DNS_SERVER;
@@ -58,7 +59,12 @@ pub struct Topology {
     pub floating_ports: BTreeSet<FloatingPort>,
     /// The peers whose path has a metered link at either end.
     pub metered: BTreeSet<NodeId>,
+    /// The peers that can agree on keys without their daemons.
+    pub identities: BTreeMap<NodeId, Identity>,
 }
+
+/// The key of a node, and its start number in the cluster state.
+pub type Identity = (PublicKey, u64);
 
 /// Lets the programs of this node reach the containers, virtual addresses and names of one network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use swarm_file::RESERVE_BYTES;
+use swarm_file::tree::is_name;
 
 use crate::backend::{Backend, Entry, READ_MAX};
 use crate::crypto::{hex, random};
@@ -27,11 +28,6 @@ pub struct Directory {
     root: PathBuf,
     /// The device and inode of the root at its first use.
     identity: OnceLock<(u64, u64)>,
-}
-
-/// Whether `name` is one entry of a directory.
-pub(crate) fn is_name(name: &[u8]) -> bool {
-    !matches!(name, b"" | b"." | b"..") && !name.contains(&b'/') && !name.contains(&0)
 }
 
 fn checked(name: &str) -> io::Result<&str> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ring::digest::{Context, SHA256};
-use swarm_images::files::DEPTH_MAX;
+use swarm_file::tree::DEPTH_MAX;
 
 use crate::backend::READ_MAX;
 use crate::crypto::Id;

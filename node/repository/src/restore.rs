@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_images::files::DEPTH_MAX;
+use swarm_file::tree::DEPTH_MAX;
 
 use crate::compression::WINDOW_MAX;
 use crate::crypto::Id;

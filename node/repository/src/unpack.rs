@@ -9,19 +9,18 @@ use std::ffi::OsStr;
 use std::fmt::Display;
 use std::fs::File;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, Timespec, Timestamps};
+use rustix::fs::{self, FileType, Mode};
 use rustix::process::{getegid, geteuid};
 use serde_json::Value;
 use swarm_file::DiskReserve;
-use swarm_images::files::Attributes;
+use swarm_file::tree::{Attributes, create, is_name, link};
 
 use crate::crypto::{Id, from_base64};
-use crate::directory::{DIRECTORY, NEW, is_name};
+use crate::directory::DIRECTORY;
 use crate::error::Error;
 use crate::tree::{Node, TREE_MAX, TYPES, linux_mode, parse_time, unquote};
 
@@ -81,7 +80,7 @@ impl Unpacker {
             name.ok_or_else(|| Error::Damaged(format!("{:?} is not a file name", node.name)))?;
         self.path.push(OsStr::from_bytes(&name));
         let made = self.create(OsStr::from_bytes(&name), &node).map_err(|why| self.failed(&why))?;
-        self.open.push((node, made.map(File::from)));
+        self.open.push((node, made));
         self.length = 0;
         Ok(())
     }
@@ -117,7 +116,7 @@ impl Unpacker {
             if node.kind == "file" {
                 file.set_len(self.length).map_err(|why| self.failed(&why))?;
             }
-            finish(&file, &node).map_err(|why| self.failed(&why))?;
+            attributes(&node).and_then(|it| Ok(it.set(&file)?)).map_err(|why| self.failed(&why))?;
         }
         self.path.pop();
         Ok(())
@@ -128,28 +127,18 @@ impl Unpacker {
         if node.kind.is_empty() {
             return Ok(());
         }
-        finish(&self.root, node).map_err(|why| self.failed(&why))
+        attributes(node).and_then(|it| Ok(it.set(&self.root)?)).map_err(|why| self.failed(&why))
     }
 
     /// Creates an entry. Returns it if it still needs its content and attributes.
-    fn create(&mut self, name: &OsStr, node: &Node) -> io::Result<Option<OwnedFd>> {
+    fn create(&mut self, name: &OsStr, node: &Node) -> io::Result<Option<File>> {
         let Some(&(kind, ..)) = TYPES.iter().find(|it| it.1 == node.kind) else { return Ok(None) };
         let parent = self.open.last().and_then(|(_node, dir)| dir.as_ref());
         let dir = parent.unwrap_or(&self.root);
         self.reserve.take_file(dir)?;
         if node.links > 1 && kind != FileType::Directory {
             if let Some(first) = self.links.get(&(node.device_id, node.inode)) {
-                let mut parent = OwnedFd::from(self.root.try_clone()?);
-                for step in first.parent().into_iter().flatten() {
-                    parent = fs::openat(&parent, step, DIRECTORY, Mode::empty())?;
-                }
-                fs::linkat(
-                    parent,
-                    first.file_name().unwrap_or_default(),
-                    dir,
-                    name,
-                    AtFlags::empty(),
-                )?;
+                link(&self.root, first, dir, name)?;
                 return Ok(None);
             }
             self.link_bytes += self.path.as_os_str().len() + 64;
@@ -158,27 +147,13 @@ impl Unpacker {
             }
             self.links.insert((node.device_id, node.inode), self.path.clone());
         }
-        match kind {
-            FileType::RegularFile => {
-                return Ok(Some(fs::openat(dir, name, NEW, Mode::RUSR | Mode::WUSR)?));
-            }
-            FileType::Directory => {
-                fs::mkdirat(dir, name, Mode::RWXU)?;
-                return Ok(Some(fs::openat(dir, name, DIRECTORY, Mode::empty())?));
-            }
-            FileType::Symlink => {
-                let target = from_base64(&node.linktarget_raw)
-                    .unwrap_or_else(|| node.linktarget.clone().into());
-                fs::symlinkat(&target[..], dir, name)?;
-                attributes(node)?.set_link(dir, name)?;
-            }
-            _ => {
-                fs::mknodat(dir, name, kind, Mode::empty(), node.device)?;
-                attributes(node)?.set_node(dir, name)?;
-            }
+        let target =
+            from_base64(&node.linktarget_raw).unwrap_or_else(|| node.linktarget.clone().into());
+        let made = create(dir, name, kind.as_raw_mode(), &target, node.device)?;
+        if made.is_none() {
+            attributes(node)?.set_unopened(dir, name, kind)?;
         }
-        fs::utimensat(dir, name, &times(node), AtFlags::SYMLINK_NOFOLLOW)?;
-        Ok(None)
+        Ok(made)
     }
 }
 
@@ -221,19 +196,11 @@ fn attributes(node: &Node) -> io::Result<Attributes> {
     let own = (geteuid().as_raw(), getegid().as_raw());
     let owner = if own.0 == 0 || own.0 == node.uid { (node.uid, node.gid) } else { own };
     let xattrs = node.extended_attributes.iter().map(xattr).collect();
-    Attributes::of_backup(linux_mode(node.mode), owner, xattrs).map_err(io::Error::other)
-}
-
-fn times(node: &Node) -> Timestamps {
-    let nanos = parse_time(&node.mtime).unwrap_or(0);
-    let time = Timespec {
-        tv_sec: nanos.div_euclid(1_000_000_000).try_into().unwrap_or(0),
-        tv_nsec: nanos.rem_euclid(1_000_000_000).try_into().unwrap_or(0),
-    };
-    Timestamps { last_access: time, last_modification: time }
-}
-
-fn finish(file: &File, node: &Node) -> io::Result<()> {
-    attributes(node)?.set(file)?;
-    Ok(fs::futimens(file, &times(node))?)
+    let all =
+        Attributes::new(linux_mode(node.mode), (owner.0.into(), owner.1.into()), xattrs, true);
+    let (nanos, whole) =
+        (parse_time(&node.mtime).unwrap_or(0), |it: i128| it.try_into().unwrap_or(0));
+    Ok(all
+        .map_err(io::Error::other)?
+        .at(whole(nanos.div_euclid(1_000_000_000)), whole(nanos % 1_000_000_000)))
 }

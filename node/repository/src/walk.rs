@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Display;
 use std::fs::{File, Metadata};
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -15,12 +15,11 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{self, FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use serde_json::{Value, json};
-use swarm_images::files::{Attributes, DEPTH_MAX};
+use swarm_file::tree::{Attributes, DEPTH_MAX, is_name, path_of};
 use swarm_volumes::Pass;
 
 use crate::content::{Chunker, Sink, Source, TOO_LARGE};
 use crate::crypto::{Id, to_base64};
-use crate::directory::is_name;
 use crate::error::Error;
 use crate::pack::Kind;
 use crate::round::Round;
@@ -210,14 +209,13 @@ impl Walk<'_> {
     /// The extended attributes of an open file or directory.
     fn attributes(&self, file: &File) -> Result<Vec<Value>, Error> {
         let is_repeated = self.round.as_ref().is_some_and(|it| it.changes.pass == Pass::Live);
-        let found =
-            match fs::fstat(file).and_then(|it| Attributes::of_volume(&it).with_xattrs(file)) {
-                // An attribute was just removed, so the next pass reads the others.
-                Err(Errno::NODATA) if is_repeated => return Ok(Vec::new()),
-                found => found.map_err(|why| self.failed(&why))?,
-            };
+        let found = match Attributes::of_volume(file) {
+            // An attribute was just removed, so the next pass reads the others.
+            Err(Errno::NODATA) if is_repeated => return Ok(Vec::new()),
+            found => found.map_err(|why| self.failed(&why))?,
+        };
         let mut all = Vec::new();
-        for (name, value) in found.xattrs() {
+        for (name, value) in &found {
             let mut attribute =
                 json!({"name": String::from_utf8_lossy(name), "value": to_base64(value)});
             if str::from_utf8(name).is_err() {
@@ -230,7 +228,7 @@ impl Walk<'_> {
 
     /// Opens the very file that was inspected. By now its name may belong to a device.
     fn reopen(&self, found: File) -> Result<File, Error> {
-        File::open(format!("/proc/self/fd/{}", found.as_raw_fd())).map_err(|why| self.failed(&why))
+        File::open(path_of(&found)).map_err(|why| self.failed(&why))
     }
 
     /// Fails if `file` has changed while its writers should have been at rest.

@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use swarm_alerts::{Policy, one_line};
 use swarm_model::alert::{AlertChannel, AlertEdit, AlertMessage, ChannelKind};
+use swarm_model::backoff::Backoff;
 use swarm_model::id::ObjectId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -29,7 +30,7 @@ pub(super) async fn run(core: &Core, local: watch::Receiver<Messages>) {
     let mut views = core.consensus.cluster_views();
     let (mut known, mut loops) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        let table = views.borrow_and_update().alerts.clone();
+        let table = views.newest().alerts.clone();
         for channel in &table.channels {
             if known.insert(channel.id) {
                 loops.push(serve(core, channel.id, local.clone()));
@@ -47,9 +48,9 @@ async fn serve(core: &Core, id: ObjectId, mut local: watch::Receiver<Messages>) 
     let (mut views, mut leadership) = (core.consensus.cluster_views(), core.leadership.subscribe());
     let mut local_done = local.borrow().last().map_or(0, |it| it.number);
     // `done` keeps a leader that cannot commit from sending a message again and again.
-    let (mut done, mut pause) = (0, RETRY.0);
+    let (mut done, mut retry) = (0, Backoff::new(RETRY, core.id.raw()));
     loop {
-        let table = views.borrow_and_update().alerts.clone();
+        let table = views.newest().alerts.clone();
         let Some(channel) = table.channels.iter().find(|it| it.id == id) else { return id };
         let leads = leadership.borrow_and_update().is_some();
         let is_heartbeat = channel.kind == ChannelKind::Heartbeat;
@@ -78,9 +79,11 @@ async fn serve(core: &Core, id: ObjectId, mut local: watch::Receiver<Messages>) 
             true
         };
         if !is_over {
-            sleep(pause.min(Policy(&table).group() * 2)).await;
+            sleep(retry.pause().min(Policy(&table).group() * 2)).await;
         }
-        pause = if is_over { RETRY.0 } else { RETRY.1.min(pause * 2) };
+        if is_over {
+            retry.reset();
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use swarm_data::copies::{self, Copies, SNAPSHOTS_MAX, SnapshotKind};
 use swarm_data::holders::{is_entrusted, namespace};
 use swarm_data::{lease, reports};
+use swarm_model::backoff::Backoff;
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
 use swarm_model::ordering::OrderBy as _;
@@ -101,7 +102,8 @@ pub(crate) async fn run(custody: Arc<Custody>) {
 
 async fn follow(custody: &Custody) {
     list_snapshots(custody).await;
-    let (mut local, mut retry) = (custody.inventory.local.subscribe(), PAUSE);
+    let (mut local, mut retry) =
+        (custody.inventory.local.subscribe(), Backoff::new((PAUSE, RETRY_MAX), custody.id.raw()));
     let is_unused =
         |view: &View| view.backups.is_empty() && copies::recorded(view).next().is_none();
     loop {
@@ -116,7 +118,7 @@ async fn follow(custody: &Custody) {
             }
         }
         let is_done = publish(custody).await;
-        retry = if is_done { PAUSE } else { (retry * 2).min(RETRY_MAX) };
+        let pause = retry.after(is_done);
         sleep(PAUSE).await;
         let mut views = custody.consensus.views();
         let has_changed = |view: &Arc<View>| {
@@ -131,7 +133,7 @@ async fn follow(custody: &Custody) {
             biased;
             _ = local.changed() => {}
             true = async { views.wait_for(has_changed).await.is_ok() } => {}
-            () = sleep(retry), if !is_done => {}
+            () = sleep(pause), if !is_done => {}
         }
     }
 }

@@ -7,6 +7,7 @@ use swarm_model::edit::Edit;
 use swarm_model::id::ServiceId;
 use swarm_model::kind::Kind;
 use swarm_model::node::Availability;
+use swarm_model::op_table::Effect;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::tenant::NamespaceEdit;
 use swarm_model::view::View;
@@ -49,31 +50,7 @@ pub(crate) fn is_cleanup(view: &View, op: &Op) -> bool {
     if let Op::EditRecords(edits) = op {
         return edits.iter().all(|it| it.key.starts_with(swarm_model::record::COPIES));
     }
-    matches!(
-        op,
-        Op::RemoveService { .. }
-            | Op::RemoveConfig { .. }
-            | Op::RemoveObject { .. }
-            | Op::RemoveNode { .. }
-            // A removed or repaired sink frees its buffer.
-            | Op::EditLogSink(_)
-            | Op::RemoveAddresses(_)
-            | Op::AbandonNode { .. }
-            | Op::StopRun { .. }
-            | Op::PauseUpdate { paused: true, .. }
-            // The plan of a user removes or replaces one task.
-            | Op::ApplyPlan { .. }
-            // The removal of a resource waits for the migration.
-            | Op::Migrate { .. }
-            | Op::ReportImages { .. }
-            | Op::ReportVolume { .. }
-            | Op::ForgetVolumeData { .. }
-            | Op::Transfer(_)
-            // A full disk must not suppress its own alert.
-            | Op::Alerts(_)
-            | Op::Backups(..)
-            | Op::ReportCertificate { .. }
-    )
+    op.has(Effect::Cleans)
 }
 
 /// Whether `new` gives the service `id` fewer tasks, or suspends it.

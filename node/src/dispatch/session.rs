@@ -17,7 +17,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::transport::{CallError, MessageReceiver, MessageSender, MessageStream};
-use tokio::sync::watch;
+use swarm_net::views::Views;
 use tokio::time::timeout;
 
 use super::assignments::AssignmentSet;
@@ -153,7 +153,7 @@ fn is_earlier(one: Incarnation, other: Incarnation) -> bool {
 
 /// Waits until the record of `node` names an earlier incarnation than `life`. That can happen if a delayed
 /// proposal overwrites the record. The session must then end, so that the agent describes its node again.
-async fn overwritten(mut views: watch::Receiver<Arc<View>>, node: NodeId, life: Incarnation) {
+async fn overwritten(mut views: Views, node: NodeId, life: Incarnation) {
     let is_old = |known: &Arc<Node>| is_earlier(known.status.incarnation, life);
     // The session also ends if consensus has stopped.
     drop(views.wait_for(|view| view.nodes.get(&node).is_some_and(is_old)).await);
@@ -182,7 +182,7 @@ type Open<'a> = dyn Fn(ObjectId, Data) -> BoxFuture<'a, Result<Data, String>> + 
 
 /// Sends the node's assignments as they change. Secrets are sent before the assignments that need them.
 async fn assign(
-    mut views: watch::Receiver<Arc<View>>,
+    mut views: Views,
     node: NodeId,
     leadership: &Leadership,
     mut down: MessageSender,
@@ -190,7 +190,7 @@ async fn assign(
 ) -> Result<(), CallError> {
     let mut set = AssignmentSet::new(node, leadership.term);
     let mut told = Told::default();
-    let mut view = views.borrow_and_update().clone();
+    let mut view = views.newest();
     down.send(frame::encode(&set.full(&view))).await?;
     loop {
         let News { new, forgotten } = told.compare(&view, node);
@@ -210,7 +210,7 @@ async fn assign(
         view = match timeout(patience, changed).await {
             Ok(Some(new)) => new,
             Ok(None) => return Ok(()),
-            Err(_late) => views.borrow().clone(),
+            Err(_late) => views.peek(),
         };
     }
 }
@@ -229,14 +229,14 @@ async fn opened(sealed: Vec<(ObjectId, Version, Data)>, open: &Open<'_>) -> Vec<
 
 /// Waits for a view after `old` that concerns `node`; `None` if consensus has stopped.
 async fn next_concern(
-    views: &mut watch::Receiver<Arc<View>>,
+    views: &mut Views,
     mut old: Arc<View>,
     node: NodeId,
     set: &mut AssignmentSet,
 ) -> Option<Arc<View>> {
     let interest = Interest::of(&old, node);
     loop {
-        let new = views.borrow_and_update().clone();
+        let new = views.newest();
         if interest.is_touched(&old, &new) {
             return Some(new);
         }
@@ -274,6 +274,8 @@ async fn collect(node: NodeId, leadership: &Leadership, mut up: MessageReceiver)
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::watch;
+
     use super::*;
     use crate::dispatch::wire::REPORTS_PER_MESSAGE;
     use swarm_model::assignment::AssignmentMessage;
@@ -322,7 +324,7 @@ mod tests {
         views.send_replace(Arc::new(view.clone()));
         let (leader, mut agent) = MessageStream::pair(4);
         let (down, _up) = leader.split();
-        let seen = views.subscribe();
+        let seen = views.subscribe().into();
         let never = |_, _| futures::future::pending().boxed();
         let sending = assign(seen, NODE, &leadership, down, &never);
         let reading = async {
@@ -359,7 +361,8 @@ mod tests {
         let (leader, _agent) = MessageStream::pair(4);
         let (down, _up) = leader.split();
         let never = |_, _| futures::future::pending().boxed();
-        let mut sending = Box::pin(assign(views.subscribe(), NODE, &leadership, down, &never));
+        let mut sending =
+            Box::pin(assign(views.subscribe().into(), NODE, &leadership, down, &never));
         assert!(timeout(Duration::from_secs(1), sending.as_mut()).await.is_err());
         view.remove_task(TaskId::from_raw(1));
         views.send_replace(Arc::new(view));
@@ -387,7 +390,7 @@ mod tests {
     async fn a_session_ends_when_an_earlier_process_is_recorded() {
         let views = watch::Sender::<Arc<View>>::default();
         let life = Incarnation::of_boot(3, 1);
-        let mut ended = std::pin::pin!(overwritten(views.subscribe(), NODE, life));
+        let mut ended = std::pin::pin!(overwritten(views.subscribe().into(), NODE, life));
         for (boot, expect) in [(3, false), (4, false), (2, true)] {
             let (mut view, mut node) = (View::default(), sample::node(NODE, Role::Manager));
             node.status.incarnation = Incarnation::of_boot(boot, 1);

@@ -10,11 +10,10 @@ use swarm_gate::federation::mesh::Mesh;
 use swarm_gate::federation::topics::Topics;
 use swarm_model::id::NodeId;
 use swarm_model::task::Task;
-use swarm_model::view::View;
 use swarm_net::tunnel::{Internet, TcpPort};
+use swarm_net::views::Views;
 use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
 
 use super::streams;
 use crate::federation::part::Streams;
@@ -28,7 +27,7 @@ impl Mesh for OwnMesh {
         self.0.transport.tunnels()
     }
 
-    fn cluster_views(&self) -> watch::Receiver<Arc<View>> {
+    fn cluster_views(&self) -> Views {
         self.0.consensus.cluster_views()
     }
 

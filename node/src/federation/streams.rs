@@ -87,7 +87,7 @@ async fn splice(core: Arc<Core>, peer: NodeId, local: DuplexStream, stream: Mess
         writing.shutdown().await.map_err(drop)
     };
     let (mut views, stop) = (core.consensus.cluster_views(), core.tasks.token());
-    let first = role(&views.borrow(), peer);
+    let first = role(&views.peek(), peer);
     tokio::select! {
         _ = futures::future::try_join(send, deliver) => {}
         _ = views.wait_for(|view| role(view, peer) != first) => {}

@@ -270,7 +270,7 @@ fn follow_authority(core: &Core) -> watch::Receiver<Option<u64>> {
         (watch::channel(None::<u64>), core.consensus.cluster_views());
     let follow = async move {
         loop {
-            let number = token::authority(&views.borrow_and_update()).map(|it| it.number);
+            let number = token::authority(&views.newest()).map(|it| it.number);
             sender.send_if_modified(|known| std::mem::replace(known, number) != number);
             if views.changed().await.is_err() {
                 return;

@@ -8,12 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use imbl::OrdMap;
 use swarm_distribution::{NodeImages, needed};
 use swarm_images::{Digest, Login, Reference};
+use swarm_model::backoff::Backoff;
 use swarm_model::command::Op;
 use swarm_model::event::Subject;
-use swarm_model::id::NodeId;
-use swarm_model::image_copies::{ImageCopies, LoadedImage, key, keys_of, loaded_images, split_key};
+use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::image_copies::{
+    ImageCopies, LoadedImage, key, keys_of, loaded_images, names_of, split_key,
+};
 use swarm_model::service::Service;
 use swarm_model::view::View;
 use swarm_net::task;
@@ -25,6 +29,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::copy_order;
 use crate::core::Core;
 use crate::data::volumes::propose_own;
+use crate::network::changed;
 
 /// Pause before a round, so that one round covers a burst of changes.
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -36,6 +41,8 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs
 struct Keeper {
     /// The keys of the services' images in the last round; `None` before the first round.
     used: Option<BTreeSet<String>>,
+    /// The services of that round.
+    services: OrdMap<ServiceId, Arc<Service>>,
     /// The holders in the last round.
     copies: Arc<ImageCopies>,
     /// Since when each image has lacked a copy that this node could make.
@@ -50,18 +57,17 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
 }
 
 async fn keep(core: &Core, images: &NodeImages) {
-    let (mut news, mut keeper, mut retry) = (core.consensus.news(), Keeper::default(), RETRY.0);
+    let (mut news, mut keeper, mut retry) =
+        (core.consensus.news(), Keeper::default(), Backoff::new(RETRY, core.id.raw()));
     loop {
         let due = match keeper.round(core, images).await {
             Ok(due) => {
-                retry = RETRY.0;
+                retry.reset();
                 due
             }
             Err(error) => {
                 tracing::warn!(error, "cannot keep a copy of an image yet");
-                let due = Instant::now() + retry;
-                retry = RETRY.1.min(retry * 2);
-                Some(due)
+                Some(Instant::now() + retry.pause())
             }
         };
         // In a rollout, each node's report is a reason for a round on all nodes.
@@ -113,15 +119,21 @@ impl Keeper {
     async fn round(&mut self, core: &Core, images: &NodeImages) -> Result<Option<Instant>, String> {
         let (view, now) = (core.consensus.view(), Instant::now());
         images.delete_retired(&view).await;
-        if view.services.values().any(|service| self.has_new_image(&view, service)) {
+        let before = std::mem::replace(&mut self.services, view.services.clone());
+        let differing = Vec::from_iter(
+            changed(&before, &view.services).filter_map(|it| view.services.get(it.0)),
+        );
+        if differing.iter().any(|service| self.has_new_image(&view, service)) {
             // A deployment shows that a user relies on the new version, so there is no upgrade to wait for.
             self.may_report = Some(now);
         }
-        let used = view.services.values().flat_map(|service| keys_of(&view, service));
-        self.used = Some(used.map(|(_name, key)| key).collect());
+        let used = self.used.get_or_insert_default();
+        used.extend(differing.iter().flat_map(|it| keys_of(&view, it)).map(|(_name, key)| key));
+        used.retain(|key| names_of(&view, key).next().is_some());
+        let used = used.clone();
         self.copies = view.image_copies.clone();
         let (store, seen) = (images.clone(), view.clone());
-        let digests = core.work.run(move || held(&store, &seen)).await;
+        let digests = core.work.run(move || held(&store, &seen, &used)).await;
         let is_reported = digests.iter().eq(reported(&view, core.id));
         let report = Op::ReportImages { node: core.id, digests: digests.into_iter().collect() };
         if !all_read(&view, core.id, &report) {
@@ -158,21 +170,26 @@ fn reported(view: &View, node: NodeId) -> impl Iterator<Item = &String> {
 }
 
 /// The keys of the complete images that are in no registry, and that services use or have used.
-fn held(images: &NodeImages, view: &View) -> BTreeSet<String> {
+fn held(images: &NodeImages, view: &View, used: &BTreeSet<String>) -> BTreeSet<String> {
     let find = |key: &str| {
         let (tenant, digest) = split_key(key);
         images.existing(tenant).zip(digest.parse::<Digest>().ok())
     };
-    let used = view.services.values().flat_map(|service| keys_of(view, service));
+    let is_here =
+        |key: &&String| find(key).is_some_and(|(store, digest)| store.here().is_complete(digest));
+    let unreported = used.iter().filter(|it| !view.image_copies.contains_key(*it)).filter(is_here);
+    let used = unreported.flat_map(|key| names_of(view, key).map(|name| (name, key.clone())));
     let is_loaded = |(name, key): &(&str, String)| {
         let found = name.parse::<Reference>().ok().zip(find(key));
         found.is_some_and(|(name, (store, digest))| store.here().is_loaded(&name, digest))
     };
     let loaded = used.collect::<BTreeSet<_>>().into_iter().filter(is_loaded);
-    let mut keys: BTreeSet<String> = view.image_copies.keys().cloned().collect();
-    keys.extend(loaded.map(|(_name, key)| key));
-    keys.retain(|key| find(key).is_some_and(|(store, digest)| store.here().is_complete(digest)));
-    keys
+    view.image_copies
+        .keys()
+        .filter(is_here)
+        .cloned()
+        .chain(loaded.map(|(_name, key)| key))
+        .collect()
 }
 
 /// Copies an image from other nodes, and protects it from garbage collection.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use swarm_distribution::{NodeImages, SIGNATURE_PATIENCE, nowhere};
 use swarm_images::{Pull, Reference};
+use swarm_model::backoff::Backoff;
 use swarm_model::feature::Feature;
 use swarm_model::namespace::Namespace;
 use swarm_model::tenant::TrustRules;
@@ -27,10 +28,11 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
 
 /// Has no timer while all images are trusted.
 async fn follow(core: Arc<Core>, images: NodeImages) {
-    let (mut views, mut retry) = (core.consensus.cluster_views(), RETRY.0);
+    let (mut views, mut retry) =
+        (core.consensus.cluster_views(), Backoff::new(RETRY, core.id.raw()));
     let mut settled = BTreeMap::<Namespace, TrustRules>::new();
     loop {
-        let records = views.borrow_and_update().namespaces.all().clone();
+        let records = views.newest().namespaces.all().clone();
         let wanted = core.consensus.view().namespaces.all_trust();
         settled.retain(|name, rules| wanted.get(name) == Some(&*rules));
         for (name, rules) in &wanted {
@@ -40,11 +42,11 @@ async fn follow(core: Arc<Core>, images: NodeImages) {
         }
         let changed =
             async { views.wait_for(|it| !it.namespaces.all().ptr_eq(&records)).await.is_ok() };
-        retry = tokio::select! {
+        tokio::select! {
             biased;
-            is_open = changed => if is_open { RETRY.0 } else { return },
-            () = sleep(retry), if settled != wanted => RETRY.1.min(retry * 2),
-        };
+            is_open = changed => if is_open { retry.reset() } else { return },
+            () = sleep(retry.pause()), if settled != wanted => {}
+        }
     }
 }
 

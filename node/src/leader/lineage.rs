@@ -38,7 +38,7 @@ async fn is_due(core: &Core) -> bool {
         if views.wait_for(readable).await.is_err() {
             return false;
         }
-        if !views.borrow().lineage.is_empty() {
+        if !views.peek().lineage.is_empty() {
             return true;
         }
         let changed = views.wait_for(|view| !readable(view) || !view.lineage.is_empty());

@@ -10,6 +10,7 @@ use swarm_model::node::{Node, NodeLink, Reachability};
 use swarm_model::task::TaskStatus;
 use swarm_net::gossip::{Liveness, MemberInfo, MemberView, StatusKey};
 use swarm_net::transport::{Members as _, Path};
+use swarm_net::views::Views;
 use swarm_net::{allowance, frame};
 use tokio::time::Instant;
 
@@ -50,7 +51,7 @@ async fn nodes(core: &Core, leadership: &Leadership) {
         Instant::now() + time_to_follow(epoch, core.consensus.status_now().voters.len());
     loop {
         let heard = members.borrow_and_update().clone();
-        let view = views.borrow_and_update().clone();
+        let view = views.newest();
         let mut waiting = metered.follow(core, leadership, &view);
         recorded.retain(|id, _| view.nodes.contains_key(id));
         let mut changes = Vec::new();
@@ -180,10 +181,7 @@ fn time_to_follow(epoch: Epoch, voters: usize) -> Duration {
 }
 
 /// Waits for a view whose nodes differ from those of `old`. Returns `false` if consensus has stopped.
-async fn node_changed(
-    views: &mut tokio::sync::watch::Receiver<std::sync::Arc<swarm_model::view::View>>,
-    old: &swarm_model::view::View,
-) -> bool {
+async fn node_changed(views: &mut Views, old: &swarm_model::view::View) -> bool {
     views.wait_for(|view| !view.nodes.ptr_eq(&old.nodes)).await.is_ok()
 }
 

@@ -26,7 +26,7 @@ pub(super) async fn run(core: &Core) {
     let mut views = core.consensus.task_views();
     let mut removals = volumes::Removals::default();
     loop {
-        let view = views.borrow_and_update().clone();
+        let view = views.newest();
         let next = next_removal(&view).or_else(|| next_report(&view, &mut removals));
         drop(view);
         if let Some(op) = next

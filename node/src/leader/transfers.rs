@@ -18,8 +18,8 @@ const TICK: Duration = Duration::from_secs(5);
 pub(super) async fn run(core: &Core, term: Term) {
     let (mut all, mut rare) = (core.consensus.views(), core.consensus.cluster_views());
     loop {
-        rare.mark_unchanged();
-        let (view, now) = (all.borrow_and_update().clone(), core.clock.now());
+        rare.newest();
+        let (view, now) = (all.newest(), core.clock.now());
         let (changes, base) = (stops(&view), view.revision);
         let op = match view.transfers.values().find_map(|it| verdict(&view, it, now)) {
             Some(edit) => Some(Op::Transfer(Box::new(edit))),

@@ -68,9 +68,10 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
             expel(core, request).await;
             continue;
         }
-        let view = views.borrow_and_update().clone();
-        let mut group = status.borrow_and_update().clone();
-        group.lag = core.consensus.status_now().lag;
+        let view = views.newest();
+        // The published status lags. A step that is done already returns at once, and this loop would never yield.
+        status.mark_unchanged();
+        let group = core.consensus.status_now();
         refused.retain(|_, until| *until > Instant::now());
         let leader = Leader {
             id: core.id,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarm_model::backoff::Backoff;
 use swarm_model::node::Role;
 use swarm_model::view::View;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
@@ -53,7 +54,7 @@ async fn follow_members(core: &Core, mut kept: Peers) {
         let changed = views.wait_for(|view| {
             !view.nodes.ptr_eq(&known.nodes) || !view.removed_nodes.ptr_eq(&known.removed_nodes)
         });
-        let Ok(view) = changed.await.map(|view| view.clone()) else { return };
+        let Ok(view) = changed.await else { return };
         for node in view.removed_nodes.iter().filter(|id| !known.removed_nodes.contains(*id)) {
             core.gossip.forget(*node);
             core.transport.disconnect(*node);
@@ -90,13 +91,13 @@ async fn keep_peers(core: &Core, peers: Peers) {
 /// Renews certificate and keys when the role, the CA or the time requires it.
 async fn keep_credentials(core: &Core) {
     let mut views = core.consensus.cluster_views();
-    let mut retry = RETRY.0;
+    let mut retry = Backoff::new(RETRY, core.id.raw());
     loop {
         let of = |view: &View| {
             let ca = view.cluster.as_ref().map(|cluster| cluster.ca_certificate.clone());
             (view.nodes.get(&core.id).map(|node| node.spec.role), ca)
         };
-        let (role, ca) = of(&views.borrow_and_update());
+        let (role, ca) = of(&views.newest());
         let adjusted = match role {
             Some(role) => adjust(core, role).await,
             // The replica is still empty. It receives records only while the node's certificate is valid, so keep
@@ -109,10 +110,9 @@ async fn keep_credentials(core: &Core) {
         let mut pause = LOOK;
         if let Err(error) = adjusted {
             tracing::debug!(error, "cannot renew the certificate or keys yet");
-            pause = retry;
-            retry = (retry * 2).min(RETRY.1);
+            pause = retry.pause();
         } else {
-            retry = RETRY.0;
+            retry.reset();
         }
         // Continue in both cases: either the role or the CA has changed, or the next check is due.
         let changed = views.wait_for(|view| of(view) != (role, ca.clone()));

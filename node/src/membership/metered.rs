@@ -36,7 +36,7 @@ async fn follow(core: &Core) {
     let mut views = core.consensus.cluster_views();
     let (mut known, mut meter) = (BTreeSet::new(), Meter::default());
     loop {
-        let view = views.borrow_and_update().clone();
+        let view = views.newest();
         let metered: BTreeSet<NodeId> = all(&view).map(|node| node.id).collect();
         let is_metered = metered.contains(&core.id);
         if !(metered.is_empty() && known.is_empty()) {

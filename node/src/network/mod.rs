@@ -154,7 +154,7 @@ async fn follow(overlay: &Overlay, listen: SocketAddr, read: Reader, told: watch
         tracker.tunnels = overlay.transport.tunnels().and_then(|(_, port)| port.address());
         let mut interfaces = reconnect::Interfaces::default();
         loop {
-            let view = views.borrow_and_update().clone();
+            let view = views.newest();
             members.borrow_and_update();
             tracker.learn(&facts.borrow_and_update());
             if !has_networks(&view) {
@@ -165,12 +165,12 @@ async fn follow(overlay: &Overlay, listen: SocketAddr, read: Reader, told: watch
             if let Some(request) =
                 tracker.advance(overlay.with_own_statuses(&view), overlay.heard())
             {
-                // The keys and the relay depend on the peers, which only a whole topology changes.
-                let is_whole = matches!(request, Request::Set(_));
+                // The keys and the relay depend on the peers.
+                let has_peers = !matches!(&request, Request::Change(it) if !it.has_nodes());
                 if !set(overlay, request).await {
                     break;
                 }
-                if is_whole {
+                if has_peers {
                     told.send_modify(|count| *count += 1);
                 }
             }
@@ -182,10 +182,7 @@ async fn follow(overlay: &Overlay, listen: SocketAddr, read: Reader, told: watch
                 Ok(()) = facts.changed() => {}
                 Some(()) = async { posts.as_mut()?.changed().await.ok() } => {}
                 news = connection.read_u8() => match news {
-                    Ok(_) => if let Some(status) = status(overlay).await {
-                        taken_ports::tell(overlay, &status.taken_ports, &mut reported);
-                        told.send_if_modified(|_| status.peers.values().any(|it| it.wants_key));
-                    },
+                    Ok(_) => hear(overlay, &mut reported, &told).await,
                     Err(_closed) => {
                         let why = std::fs::read_to_string(overlay.data_dir.join(DIR).join(FAILURE));
                         let why = why.unwrap_or_else(|_none| NO_REASON.to_owned());
@@ -200,6 +197,13 @@ async fn follow(overlay: &Overlay, listen: SocketAddr, read: Reader, told: watch
             }
         }
     }
+}
+
+/// Passes on what has changed in the status of the data plane.
+async fn hear(core: &Core, reported: &mut String, told: &watch::Sender<u64>) {
+    let status = status(core).await;
+    status.iter().for_each(|it| taken_ports::tell(core, &it.taken_ports, reported));
+    told.send_if_modified(|_| status.is_none_or(|it| it.peers.values().any(|it| it.wants_key)));
 }
 
 /// Sends a topology or a change to the data plane. Returns whether the data plane answers.
@@ -261,6 +265,7 @@ async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     if started.is_some() && port != wanted {
         tracing::warn!(wanted, port, "the UDP port for networks is in use: using another port");
     }
+    keys::identify(core).await;
     connect(core).await
 }
 

@@ -8,10 +8,12 @@ use std::sync::Arc;
 use swarm_control::rootless::{is_proxied, is_rootless};
 use swarm_gate::networks::{self, ipv6};
 use swarm_model::address::Holder;
+use swarm_model::encoding::Format;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
 use swarm_model::network::NetworkSpec;
+use swarm_model::node::Node;
 use swarm_model::object::Declaration as _;
 use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::service::Service;
@@ -22,13 +24,14 @@ use swarm_model::traffic::POD_NETWORK;
 use swarm_model::view::View;
 use swarm_network::frames_port::for_frames;
 use swarm_network::topology::{
-    self, Endpoint, LocalTask, Network, NodeAccess, ServiceKey, Services, Topology,
+    self, Endpoint, Identity, LocalTask, Network, NodeAccess, ServiceKey, Services, Topology,
 };
 use swarm_runtime::standalone_options::StandaloneOptions;
 
 use super::meanings::Meanings;
 use super::scope::Scope;
 use super::{balancers, floating, hostname, lans, policies, ports, tenants};
+use crate::recovery::start_count::counted;
 
 /// The networks as node `own` needs them. `heard` is the set of other nodes that gossip can reach. Tasks on
 /// unreachable nodes get no connections, even if there is no leader to declare those nodes down.
@@ -58,6 +61,7 @@ pub(super) fn with_nodes(rest: Topology, view: &View, own: NodeId) -> Topology {
     Topology {
         peers,
         metered: metered.map(|it| it.id).collect(),
+        identities: others().filter_map(|it| Some((it.id, identity(it)?))).collect(),
         floating: floating::of(view, own),
         node_access: node_access(view, own),
         ..rest
@@ -322,6 +326,14 @@ fn entry(
     }
 }
 
+/// Older versions exchange keys only over the mesh.
+fn identity(node: &Node) -> Option<Identity> {
+    let greets = Format::of_program(&node.description.version) >= Format::Fourteenth;
+    Some((
+        node.certificate.public_key.filter(|_| greets)?,
+        counted(node.status.incarnation.boot())?,
+    ))
+}
 #[cfg(test)]
 mod tests {
     use swarm_model::meta::{Meta, Version};

@@ -105,10 +105,11 @@ impl Tracker {
         let (last, own) = (self.last.as_ref()?, self.own);
         let (views, meanings, heard) =
             ([&*last.view, view], [before, &self.meanings], [&last.heard, heard]);
+        let mut of_nodes = Change::default();
         if last.view.nodes != view.nodes {
             let [old, new] = views
                 .map(|it| self.protect(topology::with_nodes(Topology::default(), it, own), it));
-            (old == new).then_some(())?;
+            of_nodes = Change::between(&old, &new)?;
         }
         let differences = Differences::between(views, heard)?.with_meanings(view, meanings)?;
         let parts = |scope: &Scope| {
@@ -128,6 +129,6 @@ impl Tracker {
             let [old, new] = parts(&sampled);
             of_whole(&whole)?.with_sample(&old, &new)
         });
-        narrow.or_else(|| of_whole(&differences.scope(views)))
+        Some(narrow.or_else(|| of_whole(&differences.scope(views)))?.with_nodes_of(of_nodes))
     }
 }

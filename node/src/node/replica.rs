@@ -14,8 +14,8 @@ use swarm_model::meta::Revision;
 use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_state::feed::Gone;
-use tokio::sync::watch;
 
 use super::Node;
 use crate::propose;
@@ -41,11 +41,11 @@ impl Replica for Node {
         self.core.consensus.journal().at(revision)
     }
 
-    fn views(&self) -> watch::Receiver<Arc<View>> {
+    fn views(&self) -> Views {
         self.core.consensus.views()
     }
 
-    fn task_views(&self) -> watch::Receiver<Arc<View>> {
+    fn task_views(&self) -> Views {
         self.core.consensus.task_views()
     }
 

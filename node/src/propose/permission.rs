@@ -11,6 +11,7 @@ use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::node::Role;
+use swarm_model::op_table::Askers;
 use swarm_model::plan::Change;
 use swarm_model::task_state::DesiredState;
 use swarm_model::transfer::{Transfer, TransferEdit};
@@ -21,17 +22,7 @@ use swarm_net::transport::Peer;
 
 use crate::core::Core;
 
-/// Which users may request a change. A user of a node is anyone who sends the request to that node's API.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Askers {
-    /// Users of managers, and of workers if the cluster's settings allow it.
-    Members,
-    /// Users of managers.
-    Managers,
-    /// No users: the leader itself makes such changes.
-    Nobody,
-}
-
+#[expect(clippy::wildcard_enum_match_arm, reason = "the table has a row for each command")]
 fn askers(op: &Op) -> Askers {
     match op {
         // A user may send a plan that replaces, gives up or removes a single task. Only the leader makes other
@@ -49,54 +40,7 @@ fn askers(op: &Op) -> Askers {
         Op::EditAll { edits } if edits.iter().any(needs_manager) => Askers::Managers,
         Op::Transfer(edit) if matches!(**edit, TransferEdit::Report(..)) => Askers::Nobody,
         Op::Alerts(edit) => askers_of_alerts(edit),
-        Op::CreateService { .. }
-        | Op::UpdateService { .. }
-        | Op::RemoveService { .. }
-        | Op::RollbackService { .. }
-        | Op::PauseUpdate { .. }
-        | Op::PromoteUpdate { .. }
-        | Op::Evict { .. }
-        | Op::StartRun { .. }
-        | Op::StopRun { .. }
-        | Op::CreateConfig { .. }
-        | Op::UpdateConfig { .. }
-        | Op::RemoveConfig { .. }
-        | Op::CreateObject { .. }
-        | Op::UpdateObject { .. }
-        | Op::RemoveObject { .. }
-        | Op::SettleLoss { .. }
-        | Op::Migrate { .. }
-        | Op::EditAll { .. } => Askers::Members,
-        Op::UpdateNode { .. }
-        | Op::UpdateCluster { .. }
-        | Op::RotateToken { .. }
-        | Op::EditLogSink(_)
-        | Op::Autolock(_)
-        | Op::AddAddresses(_)
-        | Op::RemoveAddresses(_)
-        | Op::Backups(..)
-        | Op::EditRecords(_)
-        | Op::ReplaceCa(_)
-        | Op::CreateToken { .. }
-        | Op::AbandonNode { .. }
-        | Op::Transfer(_)
-        | Op::ReportVolume { has_data: true, .. }
-        | Op::RemoveNode { .. } => Askers::Managers,
-        Op::InitCluster { .. }
-        | Op::AddNode(_)
-        | Op::DescribeNode { .. }
-        | Op::SetReachability { .. }
-        | Op::ReportStatus { .. }
-        | Op::ReportVolume { has_data: false, .. }
-        | Op::ForgetVolumeData { .. }
-        | Op::ReportImages { .. }
-        | Op::ApplyPlan { .. }
-        | Op::SetSealingKey { .. }
-        | Op::PinKey { .. }
-        | Op::ReportCertificate { .. }
-        | Op::RetireCa { .. }
-        | Op::SetPortAuthority(_)
-        | Op::MarkLineage { .. } => Askers::Nobody,
+        other => other.properties().askers,
     }
 }
 

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
 use swarm_control::rootless::is_rootless;
+use swarm_model::backoff::Backoff;
 use swarm_model::view::View;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -76,9 +77,10 @@ async fn follow(proxying: &Arc<Proxying>, listen: SocketAddr) {
         true => Sockets::Root(StandIns::default()),
         false => Sockets::Rootless(Box::new(Rootless::new(listen.ip()))),
     };
-    let (mut retry, mut again, mut seen) = (RETRY, None, Arc::<View>::default());
+    let (mut retry, mut again, mut seen) =
+        (Backoff::new((RETRY, RETRY_MAX), proxying.id.raw()), None, Arc::<View>::default());
     loop {
-        let view = views.borrow_and_update().clone();
+        let view = views.newest();
         members.borrow_and_update();
         let is_new = match &mut sockets {
             Sockets::Root(_) => stand_ins::may_differ(&seen, &view),
@@ -89,8 +91,8 @@ async fn follow(proxying: &Arc<Proxying>, listen: SocketAddr) {
                 Sockets::Root(stand_ins) => stand_ins.apply(proxying, &view).await,
                 Sockets::Rootless(rootless) => rootless.apply(proxying).await,
             };
-            retry = if is_new { RETRY } else { (retry * 2).min(RETRY_MAX) };
-            again = repeats.then(|| Instant::now() + retry);
+            let pause = retry.after(is_new);
+            again = repeats.then(|| Instant::now() + pause);
         }
         seen = view;
         tokio::select! {

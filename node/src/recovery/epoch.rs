@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarm_model::backoff::Backoff;
 use swarm_model::epoch::{Encounter, Epoch};
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
@@ -130,7 +131,7 @@ async fn note(core: &Core) {
     let mut views = core.consensus.task_views();
     let mut noted = None;
     loop {
-        let epoch = views.borrow_and_update().cluster.as_ref().map(|cluster| cluster.epoch);
+        let epoch = views.newest().cluster.as_ref().map(|cluster| cluster.epoch);
         if let Some(epoch) = epoch.filter(|epoch| noted != Some(*epoch)) {
             let (dir, consensus) = (core.data_dir.clone(), core.consensus.clone());
             let work = move || -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -360,7 +361,7 @@ async fn shut_out(core: &Core, met: Foreign) {
 /// Tells excluded nodes about the epoch while this node leads. If they were not told, they could continue together
 /// as a second cluster.
 async fn announce_epoch(core: &Core) {
-    let (mut pause, longest) = CALL_INTERVALS;
+    let mut retry = Backoff::new(CALL_INTERVALS, core.id.raw());
     let mut status = core.consensus.status();
     loop {
         if status.wait_for(|status| status.is_leader()).await.is_err() {
@@ -373,8 +374,7 @@ async fn announce_epoch(core: &Core) {
                 core.transport.tell_epoch(*node, addr);
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = pause.saturating_mul(2).min(longest);
+        tokio::time::sleep(retry.pause()).await;
     }
 }
 

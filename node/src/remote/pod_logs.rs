@@ -9,9 +9,8 @@ use swarm_agent::status_table::StatusTable;
 use swarm_model::container_status::{CONTAINERS_MAX, ContainerStatus};
 use swarm_model::id::TaskId;
 use swarm_model::units::Timestamp;
-use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_runtime::logs::{Error, LogLine, LogQuery, LogStore, merge_by_time};
-use tokio::sync::watch;
 
 use crate::worker::Worker;
 
@@ -55,7 +54,7 @@ pub(super) fn lines(worker: &Worker, task: TaskId, query: LogQuery) -> Option<Li
 struct Follower {
     store: LogStore,
     board: Option<Arc<StatusTable>>,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     task: TaskId,
     position: u8,
     query: LogQuery,
@@ -86,7 +85,7 @@ impl Follower {
     /// Waits for a run that was not opened yet; `None` if the pod ends first.
     async fn next_run(&self) -> Option<Timestamp> {
         loop {
-            let recorded = || self.views.borrow().tasks.get(&self.task).map(|it| it.status.clone());
+            let recorded = || self.views.peek().tasks.get(&self.task).map(|it| it.status.clone());
             let status =
                 self.board.as_ref().and_then(|it| it.status(self.task)).or_else(recorded)?;
             let run = status

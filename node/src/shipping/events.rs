@@ -29,7 +29,7 @@ pub(super) async fn copy(worker: &Worker) {
     let stored = path.clone();
     let stored = worker.work.run(|| fs::read_to_string(stored).ok()?.parse().ok()).await;
     let mut views = worker.consensus.views();
-    let sinks = views.borrow().log_sinks.clone();
+    let sinks = views.peek().log_sinks.clone();
     let first = sinks
         .values()
         .filter(|it| it.settings.selector.has(LogKind::Events))
@@ -41,7 +41,7 @@ pub(super) async fn copy(worker: &Worker) {
     while !is_checked || views.wait_for(|it| it.revision > done).await.is_ok() {
         let is_leader = worker.leadership.borrow().is_some();
         sleep(if is_leader { BATCH } else { OVERLAP / 5 }).await;
-        let (newest, before, mut text) = (views.borrow().revision, done, String::new());
+        let (newest, before, mut text) = (views.peek().revision, done, String::new());
         if is_leader && journal::is_open() {
             (done, is_checked) = (done.min(newest), true);
             let events = worker.consensus.events(Some(done)).or_else(|gone| {

@@ -45,11 +45,10 @@ async fn follow(shipping: &Arc<Shipping>) {
     let spool = Spool::of(shipping.logs.dirs().0);
     let mut has_files = shipping.work.run(move || spool.dir.exists()).await;
     loop {
-        let has_sinks = !views.borrow().log_sinks.is_empty();
+        let has_sinks = !views.peek().log_sinks.is_empty();
         // After a start, the replica may not have reached its sinks yet. Only the leader can tell.
-        while has_files && views.borrow().log_sinks.is_empty() {
-            if Box::pin(read_barrier(shipping)).await.is_ok() && views.borrow().log_sinks.is_empty()
-            {
+        while has_files && views.peek().log_sinks.is_empty() {
+            if Box::pin(read_barrier(shipping)).await.is_ok() && views.peek().log_sinks.is_empty() {
                 shipping.work.run(journal::close).await;
                 shipping.shipper.clear().await;
                 break;
@@ -91,7 +90,7 @@ async fn while_selected<F: Future<Output = ()>>(core: &Core, kind: LogKind, work
 async fn ship(shipping: &Arc<Shipping>, origins: &Arc<Origins>) {
     let (mut views, mut senders) = (shipping.consensus.cluster_views(), BTreeMap::new());
     loop {
-        let sinks = views.borrow().log_sinks.clone();
+        let sinks = views.peek().log_sinks.clone();
         senders
             .retain(|(id, version), _| sinks.get(id).is_some_and(|it| it.meta.version == *version));
         if sinks.is_empty() {
@@ -106,7 +105,7 @@ async fn ship(shipping: &Arc<Shipping>, origins: &Arc<Origins>) {
             let node = shipping.clone();
             shipping.work.run(move || journal::open(node.logs.dirs().0, &node.clock)).await;
         }
-        let role = views.borrow().nodes.get(&shipping.id).map_or(Role::Worker, |it| it.spec.role);
+        let role = views.peek().nodes.get(&shipping.id).map_or(Role::Worker, |it| it.spec.role);
         // A demoted manager still sends the events that it has, with its stored credentials.
         let is_own = |id, sink| {
             calls::is_sender(role, sink)

@@ -51,9 +51,9 @@ impl Origins {
     /// Remembers this node's removed tasks, until the node shuts down.
     pub(super) async fn follow(&self, core: &Core) {
         let mut views = core.consensus.views();
-        let mut old = views.borrow_and_update().clone();
+        let mut old = views.newest();
         while views.changed().await.is_ok() {
-            let new = views.borrow_and_update().clone();
+            let new = views.newest();
             for change in old.tasks.diff(&new.tasks) {
                 if let DiffItem::Remove(id, task) = change
                     && task.node == Some(core.id)

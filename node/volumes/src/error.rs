@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
+use swarm_file::shown::plain;
 use swarm_model::units::Bytes;
 
 /// Why a volume could not be read or changed. Its existing files are unchanged.
@@ -108,16 +109,6 @@ pub enum Error {
     /// Any other reason, for users.
     #[error("{0}")]
     Other(String),
-}
-
-/// Maximum number of characters of a path that an error shows.
-const SHOWN_MAX: usize = 300;
-
-/// A path for messages: at most [`SHOWN_MAX`] characters, and without control characters, which could change the
-/// user's terminal.
-pub(crate) fn plain(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    text.chars().take(SHOWN_MAX).map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
 impl Error {

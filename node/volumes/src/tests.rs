@@ -254,7 +254,7 @@ fn the_deepest_files_that_are_exported_can_be_imported() {
     let home = tempfile::tempdir().unwrap();
     let volumes = Volumes::new(home.path());
     let data = volumes.provide(A, "a").unwrap().path;
-    let deep = data.join("d/".repeat(swarm_images::files::DEPTH_MAX - 1));
+    let deep = data.join("d/".repeat(swarm_file::tree::DEPTH_MAX - 1));
     fs::create_dir_all(&deep).unwrap();
     fs::write(deep.join("file"), "deep").unwrap();
     let mut packed = Vec::new();

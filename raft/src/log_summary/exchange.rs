@@ -12,12 +12,11 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
 use swarm_model::units::Timestamp;
-use swarm_model::view::View;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{CallError, Transport};
+use swarm_net::views::Views;
 use swarm_net::{allowance, frame};
 use swarm_state::codec;
-use tokio::sync::watch;
 
 use super::{Marks, Outline, spread};
 use crate::change_feed::Published;
@@ -52,7 +51,7 @@ pub struct OutlineAnswer {
 pub(crate) struct Records {
     raft: Raft,
     pub(crate) archive: Archive,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     transport: Arc<dyn Transport>,
 }
 
@@ -88,7 +87,7 @@ impl Records {
         let digests = digests.map_err(|error| unreadable(&error))?;
         let outline =
             Outline::new(agreed, digests.into_iter().filter(|it| it.end >= kept).collect());
-        let marks = Marks::of(&self.views.borrow());
+        let marks = Marks::of(&self.views.peek());
         Ok(Outline { term: status.term.0, elected: status.is_leader(), marks, ..outline })
     }
 

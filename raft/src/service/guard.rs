@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use swarm_model::id::NodeId;
-use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_state::mistake::{Mistake, planted};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use crate::log_summary::{Records, Relation};
 use crate::types::{AppendRequest, LogId};
@@ -20,7 +20,7 @@ use crate::types::{AppendRequest, LogId};
 #[derive(Clone)]
 pub(crate) struct Guard {
     records: Records,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     /// Notified of each contradiction.
     doubt: Arc<Notify>,
     /// The index of the last contradiction, so that each contradiction is logged only once.
@@ -28,7 +28,7 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    pub(crate) fn new(records: Records, views: watch::Receiver<Arc<View>>) -> Self {
+    pub(crate) fn new(records: Records, views: Views) -> Self {
         Self { records, views, doubt: Arc::default(), found: Arc::default() }
     }
 
@@ -39,7 +39,7 @@ impl Guard {
 
     /// The index below which all records are committed.
     fn agreed(&self) -> u64 {
-        let applied = self.views.borrow().revision.0;
+        let applied = self.views.peek().revision.0;
         if applied == 0 { 0 } else { applied + 1 }
     }
 

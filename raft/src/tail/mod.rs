@@ -16,13 +16,13 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendError;
 use swarm_file::blocking::Blocking;
+use swarm_model::backoff::doubled;
 use swarm_model::id::NodeId;
 use swarm_model::node::NodeLink;
-use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream, Transport};
-use tokio::sync::watch;
+use swarm_net::views::Views;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -60,7 +60,7 @@ pub(crate) struct Tail {
     pub(crate) node_id: NodeId,
     pub(crate) raft: Raft,
     pub(crate) roles: Roles,
-    pub(crate) views: watch::Receiver<Arc<View>>,
+    pub(crate) views: Views,
     pub(crate) tuner: Tuner,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) contact: Contact,
@@ -120,7 +120,7 @@ impl Tail {
             let group = Status::read(&self.raft.metrics().borrow_watched());
             let mut sources = self.sources.in_order(self.node_id, &group);
             sources.retain(|node| self.transport.address(*node).is_some());
-            sources.retain(|node| !self.views.borrow().nodes.is_metered(*node));
+            sources.retain(|node| !self.views.peek().nodes.is_metered(*node));
             let count = u32::try_from(sources.len()).unwrap_or(u32::MAX).max(1);
             if sources.iter().all(|node| tried.contains(node)) {
                 tried.clear();
@@ -146,7 +146,7 @@ impl Tail {
                 tried.insert(source);
             }
             let (first, longest) = PAUSE;
-            let pause = (first * 2u32.saturating_pow(failures)).min(longest);
+            let pause = doubled((first, longest), failures);
             failures = failures.saturating_add(1).min(u32::BITS / 2);
             let pause = pause + self.random.up_to(pause);
             // All sources share the pause of a metered node, so that dead sources do not delay its return.
@@ -155,7 +155,7 @@ impl Tail {
     }
 
     fn is_metered(&self) -> bool {
-        self.views.borrow().nodes.is_metered(self.node_id)
+        self.views.peek().nodes.is_metered(self.node_id)
     }
 
     /// The least time between two attempts during an outage.
@@ -229,7 +229,7 @@ impl Tail {
         let group = Status::read(&self.raft.metrics().borrow_watched());
         // A replica that does not list its own node yet has an old group.
         let may_move =
-            self.views.borrow().nodes.get(&self.node_id).is_some_and(|it| !it.is_metered());
+            self.views.peek().nodes.get(&self.node_id).is_some_and(|it| !it.is_metered());
         may_move && sources::rank(source, &group) > rank
     }
 

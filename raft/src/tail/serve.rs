@@ -12,10 +12,10 @@ use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use swarm_model::node::NodeLink;
 use swarm_model::units;
-use swarm_model::view::View;
 use swarm_net::transport::{CallError, MessageStream, Peer};
+use swarm_net::views::Views;
 use swarm_net::{frame, task};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
 use super::archive::{Archive, Stretch};
@@ -51,7 +51,7 @@ pub(crate) struct TailServer {
     contact: Contact,
     gate: Gate,
     archive: Archive,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     seats: Arc<Semaphore>,
     metered_seats: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
@@ -89,7 +89,7 @@ impl TailServer {
         contact: Contact,
         gate: Gate,
         archive: Archive,
-        views: watch::Receiver<Arc<View>>,
+        views: Views,
     ) -> Self {
         let (seats, snapshots) = (Semaphore::new(SEATS), Semaphore::new(SNAPSHOTS));
         let (seats, snapshots) = (Arc::new(seats), Arc::new(snapshots));
@@ -104,7 +104,7 @@ impl TailServer {
 
     /// Serves one stream to its end.
     pub(crate) async fn serve(self, from: Peer, hello: Bytes, mut stream: MessageStream) {
-        let is_metered = self.views.borrow().nodes.is_metered(from.node_id);
+        let is_metered = self.views.peek().nodes.is_metered(from.node_id);
         let seats = if is_metered { &self.metered_seats } else { &self.seats };
         let told = match seats.try_acquire() {
             Ok(_seat) => self.tell(from, &hello, &mut stream).await,
@@ -120,7 +120,7 @@ impl TailServer {
         let (mut views, mut server) = (self.views.clone(), self.roles.clone());
         let (mut told, mut due, mut was_metered) = (None, Instant::now(), false);
         while self.gate.lets_records_in() {
-            let is_metered = views.borrow().nodes.is_metered(to.node_id);
+            let is_metered = views.peek().nodes.is_metered(to.node_id);
             let pause = if is_metered { NodeLink::BEAT } else { BEAT };
             if std::mem::replace(&mut was_metered, is_metered) != is_metered
                 || due <= Instant::now()
@@ -130,7 +130,7 @@ impl TailServer {
             }
             // Read the applied position before the leader's vote. This order guarantees that the log of that
             // leader contains all the applied records.
-            let applied = views.borrow_and_update().revision.0;
+            let applied = views.newest().revision.0;
             let Known { vote, kept } = self.known().await?;
             if vote.is_committed() {
                 match self.archive.after(at, kept..=applied)? {
@@ -153,7 +153,7 @@ impl TailServer {
                         send(stream, news).await?;
                         // Each message costs the receiver a sync and a new view.
                         if at.is_some_and(|at| at.index >= applied) {
-                            let pause = pacing::pause(&views.borrow());
+                            let pause = pacing::pause(&views.peek());
                             task::rest(pause).await;
                         }
                         continue;
@@ -219,6 +219,8 @@ async fn send(stream: &mut MessageStream, news: Bytes) -> Result<(), CallError> 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+    use swarm_model::view::View;
+    use tokio::sync::watch;
 
     use openraft::Config;
     use openraft::entry::RaftEntry;
@@ -273,6 +275,7 @@ mod tests {
         let raft = Raft::new(id, config, peers, log, machine).await;
         let raft = raft.expect("an empty replica");
         let (shown, views) = watch::channel(Arc::new(View::default()));
+        let views = Views::from(views);
         let (contact, gate) = (Contact::new(), Gate::open_from_the_start());
         let roles = raft.server_metrics();
         (raft.clone(), TailServer::new(raft, roles, contact, gate, archive, views), shown)

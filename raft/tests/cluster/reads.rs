@@ -130,7 +130,7 @@ async fn a_burst_reaches_all_replicas_without_a_heartbeat_and_wakes_no_loop_for_
     let leader = cluster.node(1);
     leader.propose(&command(1)).await.expect("a quiet network");
     let mut views = leader.task_views();
-    views.mark_unchanged();
+    views.newest();
     for first in [100, 200, 300] {
         for number in first..first + 40 {
             leader.propose(&command(number)).await.expect("a quiet network");
@@ -138,8 +138,8 @@ async fn a_burst_reaches_all_replicas_without_a_heartbeat_and_wakes_no_loop_for_
         tokio::time::sleep(Duration::from_millis(30)).await;
         assert!(cluster.running().iter().all(|node| has(node, first + 39)));
     }
-    assert!(!views.has_changed().expect("consensus runs"));
-    assert_eq!(views.borrow().revision, leader.view().revision);
+    assert!(futures::FutureExt::now_or_never(views.changed()).is_none());
+    assert_eq!(views.peek().revision, leader.view().revision);
 }
 
 #[tokio::test(start_paused = true)]

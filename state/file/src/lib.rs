@@ -7,8 +7,9 @@
 //!
 //! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
 //! write, and [`system_text`] reads those of the host. [`blocking`] runs file access from async code.
-//! [`vault`] encrypts the files that hold secrets.
+//! [`vault`] encrypts the files that hold secrets. [`tree`] and [`archive`] handle the files of users.
 
+pub mod archive;
 pub mod blocking;
 mod copies;
 mod disk_reserve;
@@ -19,6 +20,7 @@ pub mod shared;
 pub mod shown;
 mod spare;
 pub mod system_text;
+pub mod tree;
 pub mod usage;
 pub mod vault;
 

@@ -40,7 +40,7 @@ pub enum Feature<'a> {
     Label(&'a str, &'a str),
     /// This is one of the [`stems`] of a service's name.
     Stem(&'a str),
-    /// A service runs an image with this [`base_name`].
+    /// A service or a task runs an image with this [`base_name`].
     Image(&'a str),
     /// A service is in this namespace.
     Namespace(&'a str),
@@ -173,6 +173,7 @@ impl Features {
             let labels = task.labels().map(|(key, value)| hash(Feature::Label(key, value)));
             let repels = task.template.placement.neighbours.iter().any(|it| it.repels());
             let labels = labels.chain(repels.then(|| hash(Feature::Repels)));
+            let labels = labels.chain(task.images().map(|it| hash(Feature::Image(base_name(it)))));
             labels.chain(of_uses(&task.template)).chain(task.ports().iter().map(of_port)).collect()
         });
     }

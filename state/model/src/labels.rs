@@ -65,3 +65,15 @@ pub trait Labelled {
         result
     }
 }
+
+/// Whether a label passes a test of a selector: it has one of the `wanted` values, or any value if none is listed.
+/// `None` is a missing label, which passes only negated tests.
+pub fn passes(
+    value: Option<&str>,
+    wanted: impl IntoIterator<Item: AsRef<str>>,
+    is_negated: bool,
+) -> bool {
+    let mut wanted = wanted.into_iter().peekable();
+    value.is_some_and(|value| wanted.peek().is_none() || wanted.any(|it| it.as_ref() == value))
+        != is_negated
+}

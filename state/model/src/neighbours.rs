@@ -57,10 +57,9 @@ pub struct LabelTestSpec {
 impl NeighbourSpec {
     /// Whether the selector accepts the labels that `label` looks up.
     pub fn selects<'a>(&self, label: &dyn Fn(&str) -> Option<&'a str>) -> bool {
-        self.selector.iter().all(|test| {
-            label(&test.key).is_some_and(|it| test.values.is_empty() || test.values.contains(it))
-                != test.negated
-        })
+        self.selector
+            .iter()
+            .all(|test| crate::labels::passes(label(&test.key), &test.values, test.negated))
     }
 
     /// Whether the rule also keeps the selected tasks away.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::backoff::{doubled, spread_bits};
 use crate::meta::Revision;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
@@ -169,21 +170,10 @@ impl RestartPolicy {
         if streak == 0 {
             return Duration::ZERO;
         }
-        let doubled = DELAY_FIRST.saturating_mul(1 << (streak - 1).min(16)).min(DELAY_MAX);
+        let doubled = doubled((DELAY_FIRST, DELAY_MAX), streak - 1);
         let permille = 1000 - JITTER_PERMILLE + spread_bits(seed) % (2 * JITTER_PERMILLE + 1);
         doubled.mul_f64(f64::from(u32::try_from(permille).unwrap_or(1000)) / 1000.0)
     }
-}
-
-/// Mixes the bits of an id to a uniformly distributed number (the finaliser of splitmix64).
-fn spread_bits(seed: u128) -> u64 {
-    let bytes = seed.to_le_bytes();
-    let (low, high) = bytes.split_at(8);
-    let word = |half: &[u8]| half.iter().rfold(0u64, |word, byte| word << 8 | u64::from(*byte));
-    let mut mixed = word(low) ^ word(high).rotate_left(32);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }
 
 /// The restart record of a slot, which each task passes on to its replacement.

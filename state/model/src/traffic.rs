@@ -111,7 +111,6 @@ pub struct Requirement {
 impl Requirement {
     /// Whether the condition holds for a label with this value.
     pub fn allows(&self, value: Option<&str>) -> bool {
-        value.is_some_and(|it| self.values.is_empty() || self.values.contains(it))
-            != self.is_negated
+        crate::labels::passes(value, &self.values, self.is_negated)
     }
 }

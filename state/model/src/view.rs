@@ -449,7 +449,9 @@ impl View {
 
     /// Stores an object and updates the indexes. An object's name never changes.
     pub fn put_object(&mut self, object: Object) {
-        self.remove_object(object.id);
+        if self.objects.contains_key(&object.id) {
+            self.remove_object(object.id);
+        }
         let spec = &object.spec;
         self.object_names
             .insert((spec.kind(), spec.name().clone(), spec.namespace().clone()), object.id);

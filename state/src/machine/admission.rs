@@ -9,6 +9,7 @@ use swarm_model::edit::Edit;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::meta::Term;
 use swarm_model::namespace::Namespace;
+use swarm_model::op_table::{About, Effect, Properties};
 use swarm_model::outcome::{Outcome, Rejection};
 use swarm_model::tenant::{Admission, Charge};
 use swarm_model::view::View;
@@ -64,62 +65,16 @@ pub fn governed(view: &View, op: &Op) -> BTreeSet<Namespace> {
     if view.namespaces.all().is_empty() {
         return BTreeSet::new();
     }
-    let touched = match op {
-        Op::CreateService { spec, .. } => vec![Some(spec.namespace.clone())],
-        Op::CreateConfig { spec, .. } => vec![Some(spec.namespace.clone())],
-        Op::CreateObject { spec, .. } => vec![Some(spec.namespace().clone())],
-        Op::UpdateService { id, spec, .. } => {
-            vec![of_service(view, id), Some(spec.namespace.clone())]
-        }
-        Op::UpdateConfig { id, spec, .. } => {
-            vec![of_object(view, id), Some(spec.namespace.clone())]
-        }
-        Op::UpdateObject { id, spec, .. } => {
-            vec![of_object(view, id), Some(spec.namespace().clone())]
-        }
-        Op::RollbackService { id, .. }
-        | Op::PauseUpdate { id, .. }
-        | Op::PromoteUpdate { id }
-        | Op::StartRun { id } => vec![of_service(view, id)],
-        Op::EditAll { edits } => edits.iter().flat_map(|it| of_edit(view, it)).collect(),
-        Op::InitCluster { .. }
-        | Op::UpdateCluster { .. }
-        | Op::RotateToken { .. }
-        | Op::CreateToken { .. }
-        | Op::AddNode(_)
-        | Op::UpdateNode { .. }
-        | Op::DescribeNode { .. }
-        | Op::SetReachability { .. }
-        | Op::RemoveNode { .. }
-        | Op::RemoveService { .. }
-        | Op::RemoveConfig { .. }
-        | Op::ReportStatus { .. }
-        | Op::ApplyPlan { .. }
-        | Op::Evict { .. }
-        | Op::StopRun { .. }
-        | Op::RemoveObject { .. }
-        | Op::SetSealingKey { .. }
-        | Op::ReportVolume { .. }
-        | Op::EditLogSink(_)
-        | Op::Autolock(_)
-        | Op::AddAddresses(_)
-        | Op::RemoveAddresses(_)
-        | Op::Backups(..)
-        | Op::EditRecords(_)
-        | Op::PinKey { .. }
-        | Op::ReplaceCa(_)
-        | Op::ReportCertificate { .. }
-        | Op::RetireCa { .. }
-        | Op::MarkLineage { .. }
-        | Op::ForgetVolumeData { .. }
-        | Op::Transfer(_)
-        | Op::AbandonNode { .. }
-        | Op::Alerts(_)
-        | Op::SettleLoss { .. }
-        | Op::ReportImages { .. }
-        | Op::Migrate { .. }
-        | Op::SetPortAuthority(_) => Vec::new(),
+    let Properties { about, writes, .. } = op.properties();
+    let home = match about {
+        About::Service(id) => of_service(view, &id),
+        About::Object(id) => of_object(view, &id),
+        About::Node(_) | About::Other => None,
     };
+    let mut touched = vec![home.filter(|_| op.has(Effect::Charged)), writes.cloned()];
+    if let Op::EditAll { edits } = op {
+        touched.extend(edits.iter().flat_map(|it| of_edit(view, it)));
+    }
     touched.into_iter().flatten().filter(|it| view.namespaces.get(it).is_some()).collect()
 }
 

@@ -14,6 +14,7 @@ use swarm_model::autoscale::ScaleStep;
 use swarm_model::command::{Command, Op};
 use swarm_model::event::{Event, Subject};
 use swarm_model::meta::{Revision, Term};
+use swarm_model::op_table::Effect;
 use swarm_model::outcome::{Outcome, Rejection};
 use swarm_model::plan::Change as Decision;
 use swarm_model::update::UpdateStep;
@@ -46,58 +47,10 @@ impl Change<'_> {
 
     /// Whether the applied `op` makes earlier views outdated.
     fn shows_intent(&self, op: &Op) -> bool {
-        match op {
-            Op::InitCluster { .. }
-            | Op::UpdateCluster { .. }
-            | Op::AddNode(_)
-            | Op::UpdateNode { .. }
-            | Op::DescribeNode { .. }
-            | Op::SetReachability { .. }
-            | Op::RemoveNode { .. }
-            | Op::AbandonNode { .. }
-            | Op::CreateService { .. }
-            | Op::UpdateService { .. }
-            | Op::RemoveService { .. }
-            | Op::CreateConfig { .. }
-            | Op::UpdateConfig { .. }
-            | Op::RemoveConfig { .. }
-            | Op::CreateObject { .. }
-            | Op::UpdateObject { .. }
-            | Op::RemoveObject { .. }
-            | Op::EditAll { .. }
-            | Op::RollbackService { .. }
-            | Op::PauseUpdate { .. }
-            | Op::StartRun { .. }
-            | Op::StopRun { .. }
-            | Op::PromoteUpdate { .. } => self.events.iter().any(is_of_object),
-            Op::ApplyPlan { changes, .. } => {
-                changes.iter().any(|change| self.shows_intent_of_plan(change))
-            }
-            Op::RotateToken { .. }
-            | Op::Migrate { .. }
-            | Op::CreateToken { .. }
-            | Op::SetSealingKey { .. }
-            | Op::EditLogSink(_)
-            | Op::Autolock(_)
-            | Op::AddAddresses(_)
-            | Op::RemoveAddresses(_)
-            | Op::Backups(..)
-            | Op::EditRecords(_)
-            | Op::PinKey { .. }
-            | Op::ReplaceCa(_)
-            | Op::ReportCertificate { .. }
-            | Op::RetireCa { .. }
-            | Op::SetPortAuthority(_)
-            | Op::MarkLineage { .. }
-            | Op::ReportStatus { .. }
-            | Op::ReportVolume { .. }
-            | Op::ForgetVolumeData { .. }
-            | Op::Transfer(_)
-            | Op::Alerts(_)
-            | Op::SettleLoss { .. }
-            | Op::ReportImages { .. }
-            | Op::Evict { .. } => false,
+        if let Op::ApplyPlan { changes, .. } = op {
+            return changes.iter().any(|change| self.shows_intent_of_plan(change));
         }
+        op.has(Effect::Intent) && self.events.iter().any(is_of_object)
     }
 
     /// Whether `change` was applied and makes earlier views outdated. A change has that effect if it paused or

@@ -4,10 +4,11 @@
 //! were evicted by age alone, a leader whose clock is off by days could evict all answers. Age is therefore
 //! considered only when there are very many answers.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::{OrdMap, Vector};
-
+use imbl::Vector;
 use swarm_model::id::RequestId;
 use swarm_model::meta::Revision;
 use swarm_model::outcome::{Done, Outcome, Rejection};
@@ -30,8 +31,8 @@ pub(super) type Entry = (RequestId, Timestamp, Revision, Result<Done, Box<Reject
 #[derive(Debug, Clone, Default)]
 pub(super) struct Requests {
     by_age: Vector<Entry>,
-    /// The position of each answer in `by_age`, plus `dropped`.
-    numbers: OrdMap<RequestId, usize>,
+    /// The position of each answer in `by_age`, plus `dropped`. Only snapshots copy the index.
+    numbers: Arc<BTreeMap<RequestId, usize>>,
     dropped: usize,
 }
 
@@ -52,7 +53,8 @@ impl Requests {
     }
 
     fn push(&mut self, entry: Entry) {
-        self.numbers.insert(entry.0, self.dropped.wrapping_add(self.by_age.len()));
+        Arc::make_mut(&mut self.numbers)
+            .insert(entry.0, self.dropped.wrapping_add(self.by_age.len()));
         self.by_age.push_back(entry);
     }
 
@@ -72,7 +74,7 @@ impl Requests {
                 return;
             }
             self.by_age.pop_front();
-            self.numbers.remove(&oldest);
+            Arc::make_mut(&mut self.numbers).remove(&oldest);
             self.dropped = self.dropped.wrapping_add(1);
         }
     }

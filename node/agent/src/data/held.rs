@@ -69,8 +69,7 @@ impl TaskActor {
         let was_stopped = |state| state != ObservedState::Complete || has_ended && is_marked;
         match end {
             End::Over(end) if self.wanted() < DesiredState::Shutdown && was_stopped(end.state) => {
-                let recorded =
-                    self.views.borrow().tasks.get(&self.launch.task).map(|it| it.restart);
+                let recorded = self.views.peek().tasks.get(&self.launch.task).map(|it| it.restart);
                 let first =
                     Restarts { record: recorded.unwrap_or_default(), ..Restarts::default() };
                 let before = self.renewer.records.borrow().restarts.unwrap_or(first);

@@ -14,10 +14,10 @@ use swarm_model::fnv;
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::slot::Slot;
 use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{Launch, LeaseState, ShareLease, Source, TaskRuntime};
 use swarm_volumes::exact;
-use tokio::sync::watch;
 
 use crate::container::Order;
 
@@ -43,7 +43,7 @@ pub(crate) struct Shares {
     paths: Vec<(PathBuf, bool)>,
     work: Blocking,
     runtime: Arc<dyn TaskRuntime>,
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     lease: Option<Box<ShareLease>>,
     pub(crate) is_lost: bool,
 }
@@ -54,7 +54,7 @@ impl Shares {
         assignment: &Assignment,
         (launch, order): (&Launch, &Order),
         runtime: Arc<dyn TaskRuntime>,
-        views: watch::Receiver<Arc<View>>,
+        views: Views,
     ) -> Option<Box<Self>> {
         let Assignment { task, service, slot, .. } = *assignment;
         let can_move = slot.ordinal().is_some() && order.spec.standalone.is_none();
@@ -107,7 +107,7 @@ impl Shares {
 
     /// Asks for the lease, and returns the name of its file.
     async fn request(&mut self, dirs: Vec<PathBuf>) -> Result<String, String> {
-        let cluster = self.views.borrow().cluster.as_ref().map(|it| it.id.to_string());
+        let cluster = self.views.peek().cluster.as_ref().map(|it| it.id.to_string());
         let cluster = cluster.ok_or("the node does not have the cluster's state yet")?;
         let name =
             format!(".swarm-lease-{:016x}", fnv::hash64(cluster.bytes().chain(self.key.bytes())));
@@ -121,7 +121,7 @@ impl Shares {
     /// # Errors
     /// Why the start has to be repeated.
     pub(crate) async fn acquire(&mut self, mut announce: impl FnMut(String)) -> Result<(), String> {
-        if self.is_exclusive(&self.views.borrow()) == Some(false) {
+        if self.is_exclusive(&self.views.peek()) == Some(false) {
             return Ok(());
         }
         let dirs = self.shared_dirs().await;
@@ -129,7 +129,7 @@ impl Shares {
             return Ok(());
         }
         // A drill would get the lease between two tasks of the site, and lock the site out.
-        let is_drill = self.views.borrow().backups.values().any(|it| it.is_read_only);
+        let is_drill = self.views.peek().backups.values().any(|it| it.is_read_only);
         if is_drill {
             announce(
                 "the share may be that of the original cluster, so a drill does not write to it"

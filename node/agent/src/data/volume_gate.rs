@@ -14,7 +14,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 use swarm_model::volume_apart::slot_of;
-use tokio::sync::watch;
+use swarm_net::views::Views;
 
 use crate::container::VolumeDisk;
 use crate::data::holds::{Holds, User};
@@ -79,14 +79,14 @@ impl VolumeGate {
     /// counts even if the replica has lost its latest changes in a power cut.
     pub(crate) async fn transfer_wait(
         &self,
-        views: &watch::Receiver<Arc<View>>,
+        views: &Views,
         disk: &VolumeDisk,
         task: &Assignment,
     ) -> Option<String> {
         let user = self.user.as_ref()?;
         // The replica is read last, so that it has what has ended a hold.
         let (obstacle, is_confirmed) = (user.obstacle(), user.holds.is_confirmed());
-        let view = views.borrow().clone();
+        let view = views.peek();
         let unsure = self.volumes.iter().find(|id| {
             (!is_confirmed || is_revoked(&view, **id, self.node))
                 && Lease::of(&view, **id, self.node).is_some()
@@ -113,7 +113,7 @@ impl VolumeGate {
     ///
     /// # Cancel safety
     /// Safe.
-    pub(crate) async fn wait(&self, mut views: watch::Receiver<Arc<View>>) {
+    pub(crate) async fn wait(&self, mut views: Views) {
         let is_closed = views.wait_for(|view| self.is_open(view)).await.is_err();
         if is_closed {
             // The daemon is shutting down.

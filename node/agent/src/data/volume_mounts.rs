@@ -11,10 +11,11 @@ use std::time::Duration;
 use swarm_model::file_system::FileSystem;
 use swarm_model::id::ObjectId;
 use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_runtime::blocking::Blocking;
 use swarm_volumes::mount_points::directory;
 use swarm_volumes::{MountError, mount, source, unmount};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
 /// How long a task waits for a mount before it reports the wait. The attempt goes on.
@@ -120,7 +121,7 @@ fn listed(dir: &Path) -> Vec<ObjectId> {
 pub async fn run(
     mounts: &VolumeMounts,
     work: Blocking,
-    mut views: watch::Receiver<Arc<View>>,
+    mut views: Views,
     is_used: impl Fn(&View, ObjectId) -> bool,
 ) {
     let dir = mounts.dir.clone();
@@ -133,7 +134,7 @@ pub async fn run(
             mounts.added.notified().await;
             continue;
         }
-        let view = views.borrow_and_update().clone();
+        let view = views.newest();
         unused.retain(|id| !is_used(&view, *id));
         drop(view);
         for id in &unused {

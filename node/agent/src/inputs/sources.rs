@@ -16,6 +16,7 @@ use swarm_model::inputs::{InputsSpec, PullPolicy, SourceSpec};
 use swarm_model::meta::Version;
 use swarm_model::view::View;
 use swarm_net::late::Late;
+use swarm_net::views::Views;
 use swarm_runtime::hindrance::{Awaited, Hindrance};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -36,7 +37,7 @@ pub(crate) struct Sources {
     pub(crate) task: TaskId,
     pub(crate) spec: Arc<InputsSpec>,
     pub(crate) catalog: Late<Catalog>,
-    pub(crate) views: watch::Receiver<Arc<View>>,
+    pub(crate) views: Views,
     pub(crate) records: watch::Receiver<Arc<Record>>,
     pub(crate) secrets: Secrets,
 }
@@ -44,7 +45,7 @@ pub(crate) struct Sources {
 impl Sources {
     /// Changes whenever the task or a resource among its sources does.
     pub(super) fn stamp(&self) -> Vec<Option<Version>> {
-        let view = self.views.borrow().clone();
+        let view = self.views.peek();
         let Some(task) = view.tasks.get(&self.task) else { return Vec::new() };
         let Some(service) = view.services.get(&task.service).map(|it| &it.spec) else {
             return Vec::new();
@@ -80,10 +81,7 @@ impl Sources {
         let mut own = self.clone();
         let agree = async {
             loop {
-                let (view, record) = (
-                    own.views.borrow_and_update().clone(),
-                    own.records.borrow_and_update().clone(),
-                );
+                let (view, record) = (own.views.newest(), own.records.borrow_and_update().clone());
                 let sent = &record.assignment.configs;
                 let secrets = view
                     .tasks
@@ -100,7 +98,7 @@ impl Sources {
         };
         // A node without a leader uses what it has.
         let agreed = timeout(REPLICATION, agree).await;
-        agreed.unwrap_or_else(|_late| (self.views.borrow().clone(), self.records.borrow().clone()))
+        agreed.unwrap_or_else(|_late| (self.views.peek(), self.records.borrow().clone()))
     }
 
     /// The tables of those `sources` that exist.

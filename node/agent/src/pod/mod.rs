@@ -59,7 +59,7 @@ impl TaskActor {
 
     async fn run_pod(&self, order: &Order, mut sandbox: PodRecord, origin: Origin) -> TaskStatus {
         let record = self.renewer.records.borrow().clone();
-        let known = self.views.borrow().tasks.get(&self.launch.task).cloned();
+        let known = self.views.peek().tasks.get(&self.launch.task).cloned();
         let mut statuses = std::mem::take(&mut sandbox.statuses);
         if let Some(known) = known.as_ref().filter(|_| statuses.is_empty()) {
             statuses.clone_from(&known.status.containers);
@@ -67,7 +67,7 @@ impl TaskActor {
         // The attempts that earlier tasks of the slot have used.
         let mut earlier = known.as_ref().map(|it| it.restart).unwrap_or_default();
         earlier.attempts = earlier.attempts.saturating_sub(rules::restarts(&statuses));
-        let of_task = crate::restart::policy(&self.views.borrow(), &record);
+        let of_task = crate::restart::policy(&self.views.peek(), &record);
         let own = order.spec.pod.as_ref().and_then(|it| it.restart);
         let policy = Policy {
             condition: own.unwrap_or(of_task.condition),

@@ -76,7 +76,7 @@ impl Member<'_> {
         if self.position > 0 || ports.is_empty() || actor.probes.wait_for_ready {
             return;
         }
-        let patience = listening::patience(&actor.views.borrow(), task);
+        let patience = listening::patience(&actor.views.peek(), task);
         while began.elapsed() < patience && !actor.runtime.listens(task, ports.clone()).await {
             sleep(Listening::Awaited.pause(began.elapsed())).await;
         }

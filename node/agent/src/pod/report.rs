@@ -20,7 +20,7 @@ impl Pod<'_> {
     pub(super) async fn report(&self, earlier: RestartRecord) -> Infallible {
         let (actor, task) = (self.actor, self.actor.launch.task);
         let (mut statuses, mut stages) = (self.statuses.subscribe(), self.stage.subscribe());
-        let recorded = actor.views.borrow().tasks.get(&task).map(|it| it.status.clone());
+        let recorded = actor.views.peek().tasks.get(&task).map(|it| it.status.clone());
         let mut reached = match recorded.filter(|it| it.state == ObservedState::Running) {
             Some(status) => (status.state, status.since),
             None => (ObservedState::Starting, actor.clock.now()),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarm_model::backoff::doubled;
 use swarm_model::container_status::{ContainerEnd, ContainerPhase, ContainerStatus, WaitReason};
 use swarm_model::pod::ContainerRole::{Ephemeral, Init, Main, Post, Sidecar};
 use swarm_model::restart::RestartCondition;
@@ -80,7 +81,7 @@ impl Policy {
 
     /// The rest of the delay before a restart. A clock that was set back does not make it longer.
     pub(super) fn rest_of_delay(self, own: &ContainerStatus, now: Timestamp) -> Duration {
-        let doubled = |times: u32| (DELAY_FIRST * (1 << times.min(8))).min(DELAY_MAX);
+        let doubled = |times: u32| doubled((DELAY_FIRST, DELAY_MAX), times.min(8));
         let delay = self.delay.or(own.streak.checked_sub(1).map(doubled)).unwrap_or_default();
         own.last
             .as_ref()

@@ -58,7 +58,7 @@ impl Pod<'_> {
     /// The policy for a run that ends now. An update that can fail judges its new tasks by their ends, so their
     /// containers do not restart while a leader is there to react.
     pub(super) async fn current_policy(&self) -> Policy {
-        let view = self.actor.views.borrow().clone();
+        let view = self.actor.views.peek();
         let is_on_trial = view.tasks.get(&self.actor.launch.task).is_some_and(|task| {
             let service = view
                 .services

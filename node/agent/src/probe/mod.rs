@@ -16,9 +16,8 @@ use swarm_model::probe::{Health as Said, HealthState, Probe};
 use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
-use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_runtime::{Answer, Started, TaskRuntime};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::health::{Health, Pace, ProbeState};
@@ -96,7 +95,7 @@ pub(crate) struct Watcher {
     board: Arc<StatusTable>,
     clock: Arc<dyn Clock>,
     /// The replica, with the cluster's record of the task.
-    views: watch::Receiver<Arc<View>>,
+    views: Views,
     probes: Probes,
     started: Started,
     origin: Origin,
@@ -129,7 +128,7 @@ impl Watcher {
     /// status until that probe answers.
     pub(crate) fn begin(
         (task, runtime): (TaskId, Arc<dyn TaskRuntime>),
-        (board, clock, views): (Arc<StatusTable>, Arc<dyn Clock>, watch::Receiver<Arc<View>>),
+        (board, clock, views): (Arc<StatusTable>, Arc<dyn Clock>, Views),
         probes: Probes,
         (started, origin): (Started, Origin),
     ) -> Self {
@@ -143,13 +142,13 @@ impl Watcher {
             || probes.wait_for_ready && probes.ready.is_some();
         let recorded = (origin == Origin::Adopted).then(|| {
             let running = || TaskStatus::new(ObservedState::Running, started.at, "");
-            views.borrow().tasks.get(&task).map_or_else(running, |it| it.status.clone())
+            views.peek().tasks.get(&task).map_or_else(running, |it| it.status.clone())
         });
         let fresh = |probe: &Option<Probe>| {
             probe.as_ref().map(|it| Health::new(it, head_start, probes.pace(it, recorded.as_ref())))
         };
         let is_ready = origin == Origin::Adopted
-            && views.borrow().tasks.get(&task).is_some_and(|it| it.status.is_ready());
+            && views.peek().tasks.get(&task).is_some_and(|it| it.status.is_ready());
         let seen = Seen {
             companions: CompanionHealth::new(&probes.companions, recorded.as_ref()),
             health: fresh(&probes.health)
@@ -199,7 +198,7 @@ impl Watcher {
 
     /// Checks the task's ports until the task listens.
     async fn watch_ports(&self) -> std::convert::Infallible {
-        let patience = listening::patience(&self.views.borrow(), self.task);
+        let patience = listening::patience(&self.views.peek(), self.task);
         let mut state = self.lock().listening;
         while state != Listening::Done {
             let listens = self.runtime.listens(self.task, self.probes.ports.clone()).await;
@@ -304,7 +303,7 @@ impl Watcher {
     /// Whether the task has to become ready before it counts as running. An adopted task does not have to wait if
     /// the cluster already records it as running.
     fn waits_for_readiness(&self) -> bool {
-        let views = self.views.borrow();
+        let views = self.views.peek();
         let state = views.tasks.get(&self.task).map(|task| task.status.state);
         self.probes.wait_for_ready
             && (self.origin == Origin::Started || state != Some(ObservedState::Running))
@@ -315,7 +314,7 @@ impl Watcher {
     /// daemon.
     fn runs_since(&self) -> Timestamp {
         let now = self.clock.now();
-        match (self.origin, self.views.borrow().tasks.get(&self.task)) {
+        match (self.origin, self.views.peek().tasks.get(&self.task)) {
             (Origin::Started, _) => now,
             (Origin::Adopted, None) => self.started.at,
             (Origin::Adopted, Some(task)) if task.status.state == ObservedState::Running => {

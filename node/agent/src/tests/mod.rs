@@ -12,6 +12,7 @@ use swarm_model::runtime::{ConfigReference, Program, RuntimeSpec};
 use swarm_model::slot::Slot;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 use swarm_net::ca::NodeKey;
 use swarm_runtime::{Behaviour, MockEventKind, MockRuntime};
 use swarm_state::store::disk::{Disk, MemDisk};
@@ -121,7 +122,7 @@ impl Machine {
                 work: Blocking::Inline,
             },
             board: board.clone(),
-            views: self.views.subscribe(),
+            views: self.views.subscribe().into(),
             clock: self.clock.clone(),
             tasks: tasks.clone(),
             work: Blocking::Inline,

@@ -4,6 +4,7 @@
 //! for a deletion.
 
 use swarm_kube::{is_label_key, is_label_value};
+use swarm_model::labels::passes;
 
 use crate::reply::Error;
 
@@ -28,13 +29,13 @@ pub(crate) enum Test {
 impl Rule {
     /// Whether the rule holds for a value; `None` stands for a missing label.
     pub(crate) fn allows(&self, value: Option<&str>) -> bool {
-        let passes = |value: &str| match &self.test {
-            Test::Exists => true,
-            Test::In(all) => all.iter().any(|it| it == value),
-            Test::Above(limit) => value.parse::<i64>().is_ok_and(|it| it > *limit),
-            Test::Below(limit) => value.parse::<i64>().is_ok_and(|it| it < *limit),
-        };
-        value.is_some_and(passes) != self.is_negated
+        let number = || value?.parse::<i64>().ok();
+        match &self.test {
+            Test::Exists => passes(value, [""; 0], self.is_negated),
+            Test::In(all) => passes(value, all, self.is_negated),
+            Test::Above(limit) => number().is_some_and(|it| it > *limit),
+            Test::Below(limit) => number().is_some_and(|it| it < *limit),
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustix::fs::OFlags;
-use swarm_images::files::{Attributes, open};
+use swarm_file::tree::{Attributes, open};
 use tar::EntryType;
 
 use crate::error::Error;

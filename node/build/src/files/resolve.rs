@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};
 
-use swarm_images::files::DEPTH_MAX;
+use swarm_file::tree::DEPTH_MAX;
 
 use crate::error::Error;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat, fgetxattr, fstat, major, minor, readlinkat};
 use rustix::io::Errno;
-use swarm_images::files::{Attributes, open};
+use swarm_file::tree::{Attributes, open};
 use tar::EntryType;
 
 use super::entry::{DiskFile, Entry, Kind, READ};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
+use swarm_model::op_table::About;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -67,72 +68,26 @@ impl Trace {
 
     /// Records the service or node to which `op` refers.
     pub(super) fn note_subject(&mut self, op: &Op) {
-        match op {
-            Op::CreateService { id, .. }
-            | Op::UpdateService { id, .. }
-            | Op::RemoveService { id }
-            | Op::RollbackService { id, .. }
-            | Op::PauseUpdate { id, .. }
-            | Op::StartRun { id }
-            | Op::StopRun { id, .. }
-            | Op::PromoteUpdate { id } => {
-                self.subjects.insert(*id);
-            }
-            Op::EditAll { edits } => {
-                self.subjects.extend(edits.iter().filter_map(|edit| match edit {
-                    Edit::CreateService { id, .. }
-                    | Edit::UpdateService { id, .. }
-                    | Edit::RemoveService { id, .. } => Some(*id),
-                    Edit::Access(_)
-                    | Edit::CreateObject { .. }
-                    | Edit::UpdateObject { .. }
-                    | Edit::RemoveObject { .. }
-                    | Edit::PutResource { .. }
-                    | Edit::RemoveResource { .. }
-                    | Edit::Namespace(_)
-                    | Edit::Amend(_)
-                    | Edit::Require { .. } => None,
-                }));
-            }
-            Op::UpdateNode { id, .. } | Op::RemoveNode { id, .. } | Op::AbandonNode { id } => {
-                self.nodes.insert(*id);
-            }
-            Op::InitCluster { .. }
-            | Op::UpdateCluster { .. }
-            | Op::Migrate { .. }
-            | Op::RotateToken { .. }
-            | Op::CreateToken { .. }
-            | Op::AddNode(_)
-            | Op::DescribeNode { .. }
-            | Op::SetReachability { .. }
-            | Op::CreateConfig { .. }
-            | Op::UpdateConfig { .. }
-            | Op::RemoveConfig { .. }
-            | Op::CreateObject { .. }
-            | Op::UpdateObject { .. }
-            | Op::RemoveObject { .. }
-            | Op::SetSealingKey { .. }
-            | Op::EditLogSink(_)
-            | Op::Autolock(_)
-            | Op::AddAddresses(_)
-            | Op::RemoveAddresses(_)
-            | Op::Backups(..)
-            | Op::EditRecords(_)
-            | Op::PinKey { .. }
-            | Op::ReplaceCa(_)
-            | Op::ReportCertificate { .. }
-            | Op::RetireCa { .. }
-            | Op::SetPortAuthority(_)
-            | Op::MarkLineage { .. }
-            | Op::ReportStatus { .. }
-            | Op::ReportVolume { .. }
-            | Op::ForgetVolumeData { .. }
-            | Op::Transfer(_)
-            | Op::Alerts(_)
-            | Op::SettleLoss { .. }
-            | Op::ReportImages { .. }
-            | Op::Evict { .. }
-            | Op::ApplyPlan { .. } => {}
+        match op.properties().about {
+            About::Service(id) => self.subjects.extend([id]),
+            About::Node(id) => self.nodes.extend([id]),
+            About::Object(_) | About::Other => {}
+        }
+        if let Op::EditAll { edits } = op {
+            self.subjects.extend(edits.iter().filter_map(|edit| match edit {
+                Edit::CreateService { id, .. }
+                | Edit::UpdateService { id, .. }
+                | Edit::RemoveService { id, .. } => Some(*id),
+                Edit::Access(_)
+                | Edit::CreateObject { .. }
+                | Edit::UpdateObject { .. }
+                | Edit::RemoveObject { .. }
+                | Edit::PutResource { .. }
+                | Edit::RemoveResource { .. }
+                | Edit::Namespace(_)
+                | Edit::Amend(_)
+                | Edit::Require { .. } => None,
+            }));
         }
     }
 

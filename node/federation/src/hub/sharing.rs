@@ -66,7 +66,7 @@ pub(super) async fn subscribe(fed: &Federation) {
     };
     let mut views = fed.host().views();
     loop {
-        let managers = others(&views.borrow_and_update());
+        let managers = others(&views.newest());
         let following = join_all(managers.iter().map(|it| follow(fed, *it)));
         tokio::select! {
             _ = join(following, pending::<()>()) => {}

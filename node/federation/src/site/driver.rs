@@ -34,7 +34,7 @@ pub(crate) async fn run(fed: Federation, applier: Arc<dyn Applier>) {
     let (fed, applier, mut views) = (&fed, &*applier, fed.host().views());
     let version = |view: &View| view.records.get(HubTerms::KEY).map(|it| it.version);
     loop {
-        let view = views.borrow_and_update().clone();
+        let view = views.newest();
         let (before, site) = (version(&view), HubTerms::of(&view).zip(Membership::of(&view)));
         drop(view);
         let work = async {

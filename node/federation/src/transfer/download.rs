@@ -15,6 +15,7 @@ use swarm_fleet::render::Content;
 use swarm_images::{Chunks, Digest, SIGNATURES_BYTES_MAX, Upstream};
 use swarm_link::{Kind, Stream};
 use swarm_model::access::hub::HubTerms;
+use swarm_model::backoff::Backoff;
 use swarm_model::meta::Version;
 use swarm_model::view::View;
 use tokio::io::AsyncReadExt as _;
@@ -159,21 +160,23 @@ pub(crate) async fn keep(fed: Federation) {
         }
     };
     let fetching = async {
-        let (mut views, mut served, mut retry) = (fed.host().views(), None, RETRY.0);
+        let (mut views, mut served, mut retry) =
+            (fed.host().views(), None, Backoff::new(RETRY, fed.host().node_id().raw()));
         let needs = |view: &View| Some((machines(view), view.namespaces.all_trust()));
         let is_site = |view: &View| view.records.contains_key(HubTerms::KEY);
         while views.wait_for(|it| is_site(it) && needs(it) != served).await.is_ok() {
             // A new leader first has to hear the nodes that it can copy from.
-            sleep(retry).await;
+            sleep(retry.pause()).await;
             let (wanted, mut is_complete) = (needs(&fed.host().view()), true);
             let needed = Ledger::current(&fed.host().view());
             for entry in needed {
                 is_complete &=
                     !matches!(fetch(&fed, &entry).boxed().await, Err(Fault::Transient(_)));
             }
-            retry = RETRY.1.min(retry * 2);
+
             if is_complete {
-                (served, retry) = (wanted, RETRY.0);
+                served = wanted;
+                retry.reset();
             }
         }
     };

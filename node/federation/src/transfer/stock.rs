@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use swarm_fleet::{FleetId, Hub, Reports as _};
+use swarm_model::backoff::Backoff;
 use tokio::time::{sleep, timeout};
 
 use super::payload::{Machines, Origin, Payload, machines, reason};
@@ -17,7 +18,8 @@ pub(super) const DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Runs on each manager of a hub.
 pub(crate) async fn stock(fed: Federation) {
-    let (mut views, mut done, mut retry) = (fed.host().views(), Vec::new(), RETRY.0);
+    let (mut views, mut done, mut retry) =
+        (fed.host().views(), Vec::new(), Backoff::new(RETRY, fed.host().node_id().raw()));
     loop {
         let wanted = releases(&fed.hub());
         done.retain(|it| wanted.contains(it));
@@ -35,8 +37,11 @@ pub(crate) async fn stock(fed: Federation) {
             }
         };
         let is_complete = wanted.iter().all(|it| done.contains(it));
-        let changed = timeout(if is_complete { Duration::MAX } else { retry }, change).await;
-        retry = if changed.is_ok() { RETRY.0 } else { RETRY.1.min(retry * 2) };
+        let changed =
+            timeout(if is_complete { Duration::MAX } else { retry.pause() }, change).await;
+        if changed.is_ok() {
+            retry.reset();
+        }
     }
 }
 

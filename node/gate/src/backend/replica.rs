@@ -15,8 +15,8 @@ use swarm_model::outcome::Done;
 use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_net::views::Views;
 use swarm_state::feed::Gone;
-use tokio::sync::watch;
 
 use super::errors::{ProposeError, ReadError};
 
@@ -52,10 +52,10 @@ pub trait Replica: Send + Sync {
 
     /// A channel with the newest state. The events of a revision are available from [`Self::events`] before
     /// that revision's view is published on this channel.
-    fn views(&self) -> watch::Receiver<Arc<View>>;
+    fn views(&self) -> Views;
 
     /// Like [`Self::views`], but need not report writes of configs that no service or task uses.
-    fn task_views(&self) -> watch::Receiver<Arc<View>> {
+    fn task_views(&self) -> Views {
         self.views()
     }
 

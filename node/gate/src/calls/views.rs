@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use swarm_model::view::View;
-use tokio::sync::watch;
 use tokio::sync::watch::error::RecvError;
 
 use crate::pass::Pass;
@@ -12,7 +11,7 @@ use crate::pass::Pass;
 #[derive(Debug, Clone)]
 pub struct Views {
     pass: Arc<Pass>,
-    whole: watch::Receiver<Arc<View>>,
+    whole: swarm_net::views::Views,
 }
 
 impl Pass {
@@ -30,7 +29,7 @@ impl Pass {
 impl Views {
     /// The newest view, which then counts as seen.
     pub fn newest(&mut self) -> Arc<View> {
-        let whole = self.whole.borrow_and_update().clone();
+        let whole = self.whole.newest();
         if self.pass.lens().hides_nothing(&whole) { whole } else { self.pass.view() }
     }
 

@@ -16,8 +16,8 @@ use swarm_model::record::RecordEdit;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::tunnel::{Internet, TcpPort};
+use swarm_net::views::Views;
 use tokio::io::DuplexStream;
-use tokio::sync::watch;
 
 use super::mesh::Mesh;
 use super::topics::{Callers, Listener, Topics};
@@ -76,7 +76,7 @@ impl Host {
     }
 
     /// The newest state. Wakes for changes of records, nodes, accounts and namespaces, not of services.
-    pub fn views(&self) -> watch::Receiver<Arc<View>> {
+    pub fn views(&self) -> Views {
         self.mesh.as_ref().map_or_else(|| self.backend.views(), |it| it.cluster_views())
     }
 

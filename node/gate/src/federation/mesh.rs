@@ -6,11 +6,10 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use swarm_model::id::NodeId;
 use swarm_model::task::Task;
-use swarm_model::view::View;
 use swarm_net::tunnel::{Internet, TcpPort};
+use swarm_net::views::Views;
 use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
 
 use super::topics::Topics;
 
@@ -20,7 +19,7 @@ pub trait Mesh: std::fmt::Debug + Send + Sync {
     fn tunnels(&self) -> Option<(Arc<dyn Internet>, Arc<TcpPort>)>;
 
     /// The newest state. Wakes for changes of records, nodes, accounts and namespaces, not of services.
-    fn cluster_views(&self) -> watch::Receiver<Arc<View>>;
+    fn cluster_views(&self) -> Views;
 
     /// Waits until this node leads, and returns a future that ends with that leadership.
     fn leadership(&self) -> BoxFuture<'_, BoxFuture<'static, ()>>;

@@ -2,9 +2,11 @@
 
 use std::io::{self, Read, Write as _};
 
+use swarm_file::archive::Members;
+
 use crate::config::{ConfigFile, RootFs};
 use crate::digest::Hasher;
-use crate::layer::{Members, inflate, media_suffix};
+use crate::layer::{inflate, media_suffix};
 use crate::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST};
 use crate::store::{BlobWriter, Way};
 use crate::{Digest, Error, ImageConfig, Images, Reference};
@@ -114,7 +116,7 @@ impl Images {
 fn digest_of(input: impl Read + Send) -> io::Result<Digest> {
     let mut members = Members::new(Hashed { input: inflate(input)?, hasher: Hasher::new() });
     let mut count = 0;
-    while members.next()?.is_some() {
+    while members.advance()?.is_some() {
         count += 1;
     }
     if count == 0 {

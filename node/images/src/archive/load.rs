@@ -10,11 +10,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+use swarm_file::archive::Members;
 use swarm_file::shown::plain;
 use tar::EntryType;
 
 use super::names::{SIGNATURES, clean, of_entry, subject_of};
-use crate::layer::{Members, inflate};
+use crate::layer::inflate;
 use crate::manifest::{
     DOCUMENT_MAX, Descriptor, Index, Manifest, OCI_CONFIG, OCI_MANIFEST, absent,
 };
@@ -124,7 +125,7 @@ impl Images {
     fn receive(&self, archive: impl Read + Send, lease: &mut Lease) -> Result<Received, Error> {
         let mut members = Members::new(inflate(archive).map_err(damaged)?);
         let mut received = Received::default();
-        while let Some(member) = members.next().map_err(damaged)? {
+        while let Some(member) = members.advance().map_err(damaged)? {
             let path = clean(Path::new(OsStr::from_bytes(&member.path)));
             if received.files.len() + received.links.len() > FILES_MAX {
                 return Err(none(format!("it has more than {FILES_MAX} files")));

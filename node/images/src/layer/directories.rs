@@ -15,13 +15,11 @@ use rustix::fs::{
     mkdirat, unlinkat,
 };
 use rustix::io::Errno;
+use swarm_file::tree::{Attributes, DEPTH_MAX, open};
 
-use super::attributes::Attributes;
-use super::lower_layers::{Found, LowerLayers, OPAQUE, open};
+use super::lower_layers::{Found, LowerLayers, OPAQUE};
 use crate::Error;
 
-/// Maximum depth of nested directories. The limit is needed because removing a tree takes one open file per level.
-pub const DEPTH_MAX: usize = 250;
 /// Maximum number of links in the path of a directory, as in the kernel.
 const LINKS_MAX: usize = 40;
 

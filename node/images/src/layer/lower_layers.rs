@@ -5,10 +5,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{
-    FileType, Mode, OFlags, ResolveFlags, Stat, fgetxattr, fstat, openat2, readlinkat,
-};
+use rustix::fs::{FileType, Mode, OFlags, Stat, fgetxattr, fstat, readlinkat};
 use rustix::io::Errno;
+use swarm_file::tree::open;
 
 /// The extended attribute that makes a directory opaque: the directory hides the same path in all lower layers.
 pub(super) const OPAQUE: &str = "trusted.overlay.opaque";
@@ -46,22 +45,6 @@ impl Found {
     pub(super) fn target(&self) -> Result<PathBuf, Errno> {
         let target = readlinkat(&self.file, "", Vec::new())?;
         Ok(PathBuf::from(OsStr::from_bytes(target.to_bytes())))
-    }
-}
-
-/// Opens a path below `root` without following any link.
-///
-/// # Errors
-/// Those of `openat2`.
-pub fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
-    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
-    loop {
-        match openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
-            // Another process renamed something meanwhile: try again.
-            Err(Errno::AGAIN | Errno::INTR) => {}
-            opened => return opened,
-        }
     }
 }
 

@@ -2,12 +2,12 @@
 //!
 //! Three threads share the work on a layer: one decompresses, one computes the digest, one writes files.
 
-mod attributes;
+mod checksum;
 mod directories;
-mod extents;
+
 mod inflate;
 mod lower_layers;
-mod tar;
+
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -18,22 +18,20 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
-pub use attributes::Attributes;
-pub(crate) use attributes::{set_sum, sum};
-pub use directories::DEPTH_MAX;
-pub use extents::{EXTENTS_MAX, Extents};
+use swarm_file::DiskReserve;
+use swarm_file::archive::Members;
+
+use self::tree::{Form, Tree};
+use crate::digest::Hasher;
+use crate::{Digest, Error};
+
+pub(crate) use checksum::{set_sum, sum};
+
 pub use inflate::inflate;
 pub(crate) use inflate::media_suffix;
 pub(crate) use lower_layers::LowerLayers;
-pub use lower_layers::open;
-pub(crate) use tar::Members;
+
 pub(crate) use tree::Contents;
-use tree::{Form, Tree};
-
-use swarm_file::DiskReserve;
-
-use crate::digest::Hasher;
-use crate::{Digest, Error};
 
 /// Size of the chunks that the threads pass to each other.
 const PART: usize = 256 << 10;

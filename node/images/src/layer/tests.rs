@@ -410,8 +410,8 @@ fn a_member_of_the_largest_size_cannot_be_skipped() {
     let size = u64::MAX.to_string();
     let archive = Tar::new().pax(&[("size", size.as_bytes())]).file("a", "").bytes();
     let mut members = Members::new(archive.as_slice());
-    assert_eq!(members.next().unwrap().unwrap().size, u64::MAX);
-    assert!(members.next().is_err());
+    assert_eq!(members.advance().unwrap().unwrap().size, u64::MAX);
+    assert!(members.advance().is_err());
 }
 
 /// A layer with several kinds of members.

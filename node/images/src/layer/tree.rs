@@ -12,18 +12,18 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{
-    AtFlags, FileType, Mode, OFlags, ftruncate, linkat, makedev, mkdirat, mknodat, openat, statat,
-    symlinkat, unlinkat,
+    AtFlags, FileType, Mode, OFlags, ftruncate, linkat, makedev, mkdirat, mknodat, statat, unlinkat,
 };
 use rustix::io::Errno;
 use swarm_file::DiskReserve;
+use swarm_file::archive::{Member, Members};
 use swarm_file::shown::plain;
+use swarm_file::tree::{Attributes, DEPTH_MAX, create, open, open_directory, path_of};
 use tar::EntryType;
 
-use super::attributes::{Attributes, set_sum, sum};
-use super::directories::{DEPTH_MAX, Directories, Directory, Nowhere};
-use super::lower_layers::{LowerLayers, open};
-use super::tar::{Member, Members};
+use super::checksum::{set_sum, sum};
+use super::directories::{Directories, Directory, Nowhere};
+use super::lower_layers::LowerLayers;
 use crate::{Digest, Error};
 
 /// The name prefix of a whiteout: the archive member `.wh.NAME` deletes the file `NAME` of the lower layers.
@@ -112,7 +112,7 @@ impl Tree {
     pub(super) fn write<R: Read>(mut self, members: &mut Members<R>) -> Result<Contents, Error> {
         let form = self.form;
         let damaged = |why| Error::Damaged { what: form.to_string(), why };
-        while let Some(member) = members.next().map_err(damaged)? {
+        while let Some(member) = members.advance().map_err(damaged)? {
             self.contents.members += 1;
             if self.contents.members > MEMBERS_MAX && form != Form::Files {
                 let why = format!("the layer has more than {MEMBERS_MAX} files");
@@ -153,8 +153,9 @@ impl Tree {
     fn member<R: Read>(&mut self, mut member: Member, content: &mut R) -> Result<(), Error> {
         let shown = PathBuf::from(OsString::from_vec(std::mem::take(&mut member.path)));
         let path = self.inside(&shown)?;
-        let attributes = Attributes::of_member(&mut member, self.is_volume)
-            .map_err(|why| self.refused(&shown, why))?;
+        let (owner, xattrs) = ((member.uid, member.gid), std::mem::take(&mut member.xattrs));
+        let attributes = Attributes::new(member.mode.unwrap_or(0), owner, xattrs, self.is_volume);
+        let attributes = attributes.map_err(|why| self.refused(&shown, why))?.at(member.mtime, 0);
         let Some(name) = path.file_name() else {
             if member.kind == EntryType::Directory {
                 self.contents.root = Some((attributes.mode, attributes.uid, attributes.gid));
@@ -176,6 +177,7 @@ impl Tree {
         if name.as_bytes().starts_with(WHITEOUT) && self.form != Form::Files {
             return self.whiteout(&spot);
         }
+        let special = (&member.link[..], makedev(member.device.0, member.device.1));
         match member.kind {
             EntryType::Directory => self.directory(&spot, &attributes),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -193,17 +195,11 @@ impl Tree {
                 };
                 self.file(&spot, (size, parts), content, &attributes).map(drop)
             }
-            EntryType::Symlink => {
-                let target = OsStr::from_bytes(&member.link);
-                self.make(&spot, || symlinkat(target, &place.dir, name))?;
-                attributes.set_link(&place.dir, name).map_err(|error| self.failed(&shown, error))
-            }
+            EntryType::Symlink => self.node(&spot, FileType::Symlink, special, &attributes),
             EntryType::Link => self.hard_link(&spot, Path::new(OsStr::from_bytes(&member.link))),
-            EntryType::Char => {
-                self.node(&spot, FileType::CharacterDevice, member.device, &attributes)
-            }
-            EntryType::Block => self.node(&spot, FileType::BlockDevice, member.device, &attributes),
-            EntryType::Fifo => self.node(&spot, FileType::Fifo, (0, 0), &attributes),
+            EntryType::Char => self.node(&spot, FileType::CharacterDevice, special, &attributes),
+            EntryType::Block => self.node(&spot, FileType::BlockDevice, special, &attributes),
+            EntryType::Fifo => self.node(&spot, FileType::Fifo, (b"", 0), &attributes),
             other => Err(self.refused(&shown, format!("entries of type {other:?} are not known"))),
         }
     }
@@ -314,8 +310,7 @@ impl Tree {
         if !is_there && self.make(spot, || mkdirat(dir, spot.name, mode))? {
             self.places.hide(&path).map_err(|error| self.failed(spot.shown, error))?;
         }
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        openat(dir, spot.name, flags, Mode::empty())
+        open_directory(dir, spot.name)
             .and_then(|made| attributes.set(made))
             .map_err(|error| self.failed(spot.shown, error))
     }
@@ -329,15 +324,12 @@ impl Tree {
         content: &mut R,
         attributes: &Attributes,
     ) -> Result<u32, Error> {
-        let flags =
-            OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let mode = Mode::from_raw_mode(0o600);
         let mut made = None;
         self.make(spot, || {
-            made = Some(openat(&spot.place.dir, spot.name, flags, mode)?);
+            made = create(&spot.place.dir, spot.name, FileType::RegularFile.as_raw_mode(), b"", 0)?;
             Ok(())
         })?;
-        let mut file = File::from(made.expect("`make` has created the file"));
+        let mut file = made.expect("`make` has created the file");
         let mut sum = 0;
         for part in parts {
             sum = self.part(&mut file, *part, content, spot.shown, sum)?;
@@ -389,13 +381,12 @@ impl Tree {
         &mut self,
         spot: &Spot<'_>,
         kind: FileType,
-        (major, minor): (u32, u32),
+        (target, device): (&[u8], u64),
         attributes: &Attributes,
     ) -> Result<(), Error> {
         let (dir, name) = (&spot.place.dir, spot.name);
-        let mode = Mode::from_raw_mode(0o600);
-        self.make(spot, || mknodat(dir, name, kind, mode, makedev(major, minor)))?;
-        attributes.set_node(dir, name).map_err(|error| self.failed(spot.shown, error))
+        self.make(spot, || create(dir, name, kind.as_raw_mode(), target, device).map(drop))?;
+        attributes.set_unopened(dir, name, kind).map_err(|error| self.failed(spot.shown, error))
     }
 
     /// Creates a hard link to a file of this layer. If only a lower layer has the file, the link points to a copy
@@ -441,11 +432,8 @@ impl Tree {
         let attributes = Attributes::of_stat(&found.stat);
         match found.kind() {
             FileType::RegularFile => {
-                use std::os::fd::AsRawFd as _;
-                // The file was opened for its metadata only. Open it again for reading, without resolving a name a
-                // second time.
-                let path = format!("/proc/self/fd/{}", found.file.as_raw_fd());
-                let mut file = File::open(path).map_err(Error::io("read", target))?;
+                let mut file =
+                    File::open(path_of(&found.file)).map_err(Error::io("read", target))?;
                 let attributes = attributes.with_xattrs(&file).map_err(failed)?;
                 let size = u64::try_from(found.stat.st_size).unwrap_or_default();
                 let copied = self.file(spot, (size, &[(0, size)]), &mut file, &attributes)?;
@@ -459,10 +447,7 @@ impl Tree {
             }
             FileType::Symlink => {
                 let to = found.target().map_err(failed)?;
-                self.make(spot, || symlinkat(&to, &spot.place.dir, spot.name))?;
-                attributes
-                    .set_link(&spot.place.dir, spot.name)
-                    .map_err(|error| self.failed(spot.shown, error))
+                self.node(spot, FileType::Symlink, (to.as_os_str().as_bytes(), 0), &attributes)
             }
             _other => {
                 let why = format!("it is a link to {}, which is not a file", plain(target));

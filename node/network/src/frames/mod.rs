@@ -5,6 +5,7 @@
 mod checksum;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
+mod greeting;
 mod ipv6;
 mod key;
 mod message;
@@ -13,6 +14,8 @@ mod packet;
 mod replay;
 mod seal;
 
+pub use greeting::Credentials;
+pub(crate) use greeting::{Greeting, Own, Terms};
 pub(crate) use ipv6::ipv6_addresses;
 pub(crate) use message::Message;
 pub(crate) use oversized::{Oversized, oversized};

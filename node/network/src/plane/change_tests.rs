@@ -109,14 +109,15 @@ proptest! {
         (is_ipv6, is_sampled) in (any::<bool>(), prop::bool::weighted(0.7)),
     ) {
         let (mut now, mut pools, own) = (topology(&tasks), Pools::default(), is_ipv6.then(prefix));
-        let silent: BTreeSet<_> = silent.into_iter().map(NodeId::from_raw).collect();
+        let mut silent: BTreeSet<_> = silent.into_iter().map(NodeId::from_raw).collect();
         let rules = |of: &Topology| match own {
             Some(prefix) => ipv6(of, prefix, Interfaces::default()),
             None => inside(of, Interfaces::default()),
         };
         let mut table = pools.set(&now.avoiding(&silent), own, rules(&now));
         let mut zone = Zone::new(&now.avoiding(&silent));
-        for edits in steps {
+        // After each step, a node falls silent or returns.
+        for (edits, node) in steps.into_iter().flat_map(|it| [(it.clone(), 0), (vec![], 1 + it[0].2 % 2)]) {
             let old = tasks.clone();
             for (at, node, services, is_ready) in edits {
                 // A task stays on its node.
@@ -127,8 +128,12 @@ proptest! {
             let next = topology(&tasks);
             let sampled = Change::default().with_sample(&now, &next).filter(|_| is_sampled);
             let change = sampled.or_else(|| Change::between(&now, &next)).unwrap();
-            let parts = change.apply_in_parts(&mut now, &silent);
-            let parts = parts.map(|it| it.avoiding(&silent).into_owned());
+            let flipped = BTreeSet::from_iter((node > 0).then(|| NodeId::from_raw(node.into())));
+            let change = if node > 0 { Change::touching(&now, &flipped) } else { change };
+            let [before, after] = change.apply_in_parts(&mut now, &silent);
+            let before = before.avoiding(&silent).into_owned();
+            silent = &silent ^ &flipped;
+            let parts = [before, after.avoiding(&silent).into_owned()];
             prop_assert_eq!(&now, &next);
             let [before, after] = pools.change(parts.each_ref(), own, parts.each_ref().map(rules));
             for (name, map) in &before.maps {

@@ -3,12 +3,11 @@
 //! Packets travel between nodes in frames, which are encrypted UDP datagrams. If the direct path to a node does
 //! not answer, the daemon relays the frames through the mesh.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread;
 use std::time::Instant;
+use std::{io, thread};
 
 use swarm_model::id::NodeId;
 
@@ -16,10 +15,12 @@ use super::entry;
 use super::path::{Probe, Way};
 use super::paths::Paths;
 use super::peer::Peer;
-use super::peers::{Destination, Peers};
+use super::peers::{Destination, Peers, Routes};
 use super::wire::{Sockets, Wire};
 use crate::floating::{Inbox, is_adverts};
-use crate::frames::{Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, cut, oversized};
+use crate::frames::{
+    Greeting, Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, cut, oversized,
+};
 use crate::kernel::TUN_HEADER;
 use crate::relay::{Frames, Listener};
 
@@ -123,7 +124,9 @@ impl<W: Wire> Forwarder<W> {
     ) -> Option<()> {
         peer.note_use();
         self.paths.note_packet();
-        let sealer = peer.sealer()?;
+        let Some(sealer) = peer.sealer() else {
+            return peer.hold(Some(header), packet).then(|| self.paths.check());
+        };
         let (limit, is_certain) = peer.limit();
         let most = limit - OVERHEAD - OFFLOAD_LENGTH;
         let oversized = (packet.len() > most && is_certain).then(|| {
@@ -169,13 +172,44 @@ impl<W: Wire> Forwarder<W> {
 
     /// Checks the path to a node, and sends the probes that are due. Returns the time of the next check.
     pub(super) fn check(&self, peer: &Peer) -> Option<Instant> {
+        let (offer, again) = self.peers.offer_due(peer);
+        if let Some(offer) = offer {
+            self.wire.send_message(peer.place(), &offer, false).ok();
+        }
+        for (header, packet) in peer.release() {
+            let Some(header) = header else {
+                self.advertise(peer, &packet);
+                continue;
+            };
+            // No path MTU is certain yet, so no refusal needs a place.
+            self.count_lost(self.send(
+                (peer, Destination::Containers),
+                header,
+                &packet,
+                &mut Vec::new(),
+            ));
+        }
         let (probes, next) = peer.check();
         for probe in probes {
             if !self.ask(peer, probe) {
                 peer.refuse(probe);
             }
         }
-        next
+        next.into_iter().chain(again).min()
+    }
+
+    /// Sends advertisements of floating addresses. The election copes with lost frames.
+    pub(super) fn advertise(&self, peer: &Peer, content: &[u8]) {
+        peer.note_use();
+        if let (Some(sealer), mut frame) = (peer.sealer(), Vec::new()) {
+            sealer.seal([content, &[]], &mut frame);
+            self.wire.send_message(peer.place(), &frame, false).ok();
+        } else if peer.hold(None, content) {
+            self.paths.check();
+        }
+        if peer.needs_key() && !peer.handshake().is_running() {
+            self.paths.note_packet();
+        }
     }
 
     /// Sends a probe. Returns false if the probe is too large for this host's link.
@@ -227,8 +261,11 @@ impl<W: Wire> Forwarder<W> {
         // all its segments.
         let mut place = Destination::Containers;
         for frame in frames.chunks_mut(each.max(1)) {
-            let Some(ticket) = Opener::number(frame) else { continue };
-            let Some((peer, opener)) = routes.from(ticket) else { continue };
+            let known = Opener::number(frame).and_then(|it| Some((it, routes.from(it)?)));
+            let Some((ticket, (peer, opener))) = known else {
+                self.receive_unknown(&routes, frame, source);
+                continue;
+            };
             if matches!(source, Source::Mesh(node) if node != peer.node) {
                 continue;
             }
@@ -273,6 +310,28 @@ impl<W: Wire> Forwarder<W> {
             }
         }
         joined.finish(&mut |header, packet| self.wire.give(place, &header, packet));
+    }
+
+    /// Handles a greeting, or a frame for an earlier process of this node, whose sender needs a new key.
+    fn receive_unknown(&self, routes: &Routes, datagram: &[u8], source: Source) {
+        let canonical = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
+        if let (Some(greeting), Source::Direct(from)) = (Greeting::read(datagram), source) {
+            match self.peers.hear(&greeting, canonical(from)) {
+                // The address may be forged, so it gets no more bytes than it has sent, and is not remembered.
+                Some(Some(answer)) => drop(self.wire.send_message(from, &answer, false)),
+                Some(None) => self.paths.check(),
+                None => {}
+            }
+            return;
+        }
+        let sender = match source {
+            Source::Direct(from) => routes.places.get(&canonical(from)),
+            Source::Mesh(node) => routes.peers.get(&node),
+        };
+        if let Some(peer) = sender.filter(|it| !it.has_key() && !it.needs_key()) {
+            peer.note_use();
+            self.paths.check();
+        }
     }
 
     /// Handles a message that has arrived by `way`. The answer to a probe returns the same way.

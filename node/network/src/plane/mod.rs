@@ -6,6 +6,7 @@ mod change_tests;
 mod entry;
 mod fatal;
 mod forward;
+mod handshake;
 mod host_forwarding;
 mod host_forwarding_ipv6;
 mod host_ipv6;

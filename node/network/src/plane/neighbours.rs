@@ -9,7 +9,6 @@ use super::forward::Forwarder;
 use super::paths::Paths;
 use super::peers::Peers;
 use super::reconciler::Reconciler;
-use super::wire::Wire as _;
 use crate::floating::Neighbours;
 
 #[derive(Debug)]
@@ -24,10 +23,7 @@ impl Neighbours for Parts {
     fn send(&self, is_near: &dyn Fn(IpAddr) -> bool, content: &[u8]) {
         let routes = self.peers.routes();
         for peer in routes.all().filter(|it| !it.is_metered() && is_near(it.place().ip())) {
-            let (Some(sealer), mut frame) = (peer.sealer(), Vec::new()) else { continue };
-            sealer.seal([content, &[]], &mut frame);
-            // The election copes with lost frames.
-            self.forwarder.wire.send_message(peer.place(), &frame, false).ok();
+            self.forwarder.advertise(peer, content);
         }
     }
 

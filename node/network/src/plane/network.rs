@@ -3,6 +3,8 @@
 //!
 //! The host's firewall sees only packets that enter or leave this network, not packets between containers.
 
+mod routes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
@@ -22,8 +24,8 @@ use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
 use crate::device::{PREFIX, record_namespace, task_device};
 use crate::kernel::{
-    Family, Links, Namespace, Route, SETTINGS, Table, Tap, Tun, VethPair, disable_ipv6,
-    ipv6_setting, set, set_docker_rules, within,
+    Links, Namespace, Route, SETTINGS, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting, set,
+    set_docker_rules, within,
 };
 use crate::topology::{NodeAccess, Topology};
 
@@ -258,15 +260,12 @@ impl ContainerNetwork {
     /// the last call. Call [`Self::set_host`] afterwards.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
-        note("set the return routes to other nodes", self.set_policy_routes(topology));
+
         let inside = self.pools.set(topology, None, rules::inside(topology, self.interfaces));
         note("set the firewall rules of containers", self.table.set(inside));
         let host = (HOST, self.behind);
         note("set up IPv6", self.ipv6.set(&self.namespace, topology, self.interfaces, host));
-        if self.has_ipv6() {
-            let what = "set the IPv6 return routes, which need IPV6_MULTIPLE_TABLES";
-            note(what, self.ipv6.set_policy_routes(&self.policy_routes));
-        }
+        self.set_return_routes(topology, note);
     }
 
     /// Changes the rules and the reserved ports of the host for a topology.
@@ -357,42 +356,6 @@ impl ContainerNetwork {
     pub(super) fn forget_rules(&mut self) {
         self.host_table.forget();
         self.host_ipv6.forget_rules();
-    }
-
-    /// Routes the subnets of all networks to the overlay device. Local containers have more specific routes.
-    fn set_routes(&mut self, topology: &Topology) -> io::Result<()> {
-        let there = self.links.routes()?;
-        let there = there.into_iter().filter(|route| route.interface == self.interfaces.overlay);
-        let there: BTreeSet<Subnet> = there.map(|route| route.to).collect();
-        let wanted: BTreeSet<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
-        self.routed = wanted.first().copied();
-        for old in there.difference(&wanted) {
-            self.links.remove_route(&Route::new(*old, OVERLAY))?;
-        }
-        wanted
-            .difference(&there)
-            .try_for_each(|new| self.links.add_route(&Route::new(*new, OVERLAY)))
-    }
-
-    /// Routes each reply to an outside client through the entry node, which is the node that the client has
-    /// connected to.
-    fn set_policy_routes(&mut self, topology: &Topology) -> io::Result<()> {
-        let there: BTreeSet<u32> = self.links.policy_routes(Family::Ipv4)?.into_iter().collect();
-        let numbers = entry::numbers(&topology.peers).into_values();
-        let wanted: BTreeSet<u32> =
-            numbers.filter(|_number| topology.has_outside_clients()).collect();
-        for old in there.difference(&wanted) {
-            self.links.remove_policy_route(&entry::policy_route(*old))?;
-        }
-        // Routes that an earlier process has added must be added again. They lost their next hops when this
-        // process set the MAC address of the interface for outside clients.
-        let is_missing =
-            |number: &&u32| !there.contains(number) || !self.policy_routes.contains(number);
-        for new in wanted.iter().filter(is_missing) {
-            self.links.add_policy_route(&entry::policy_route(*new))?;
-        }
-        self.policy_routes = wanted;
-        Ok(())
     }
 
     /// Creates the interface of a container. `inside` is its network namespace. `lans` has the LANs' subnets.

@@ -66,12 +66,10 @@ impl Paths {
         change: impl Fn() + Send + 'static,
     ) -> io::Result<()> {
         let work = move || {
-            let (mut silent, mut known) = (BTreeSet::new(), 0);
+            let mut known = 0;
             loop {
                 let next = self.check_all(&peers, &ask);
-                let now_silent = peers.silent();
-                if now_silent != silent {
-                    silent = now_silent;
+                if peers.find_silent() {
                     change();
                 }
                 known = self.news.wait(known, next);
@@ -104,6 +102,7 @@ impl Paths {
         let (start, mut known) = (now(), self.answers.count());
         let routes = peers.routes();
         let unanswered = || routes.all().filter(move |peer| !peer.has_answered_since(start));
+        routes.all().filter(|peer| !peer.has_key()).for_each(|peer| peer.request_key());
         let mut next = start;
         loop {
             if now() >= next {

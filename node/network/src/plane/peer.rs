@@ -11,16 +11,24 @@ use std::time::{Duration, Instant};
 use swarm_model::id::NodeId;
 use swarm_model::units;
 
+use super::handshake::Handshake;
 use super::path::{self, Path, Probe, Traffic, Way};
 use crate::control::{KEY_LIFETIME, PeerStatus};
 use crate::frames::{Sealer, Ticket};
+use crate::kernel::TUN_HEADER;
 use crate::time::now;
 
 /// A frame counts as large if it is within this many bytes of the path's limit, or if it exceeds [`path::LEAST`].
 const NEARLY: usize = 64;
 
-/// The shortest time between two keys for a silent node on a metered path.
+/// The shortest time between two keys for a silent node.
 const REKEY_PAUSE: Duration = Duration::from_secs(10);
+
+/// The most packets that wait for the first key.
+const HELD_MAX: usize = 16;
+
+/// A packet with its header, or advertisements.
+type Held = (Option<[u8; TUN_HEADER]>, Vec<u8>);
 
 /// The keys for frames to a node.
 #[derive(Debug, Default)]
@@ -28,7 +36,11 @@ struct Sealers {
     current: Option<Arc<Sealer>>,
     /// The next key. It is used once the node has confirmed that it has the same key.
     next: Option<Arc<Sealer>>,
+    /// When `current` was set.
     since: Option<Instant>,
+    /// Whether a new key is needed even without a packet.
+    is_due: bool,
+    held: Vec<Held>,
 }
 
 /// Another node.
@@ -62,8 +74,7 @@ pub(super) struct Peer {
     relayed: AtomicU64,
     pub(super) refused: AtomicU64,
     is_metered: AtomicBool,
-    /// See [`FEW_PEERS`](crate::control::FEW_PEERS).
-    pub(super) is_one_of_many: AtomicBool,
+    handshake: Mutex<Handshake>,
     /// Whether a packet was addressed to the node since the last key was installed.
     is_used: AtomicBool,
     /// Whether the daemon was asked for a new key.
@@ -102,7 +113,7 @@ impl Peer {
             relayed: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             is_metered: AtomicBool::new(false),
-            is_one_of_many: AtomicBool::new(false),
+            handshake: Mutex::default(),
             is_used: AtomicBool::new(false),
             has_asked: AtomicBool::new(false),
         }
@@ -122,10 +133,39 @@ impl Peer {
         self.is_used.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a path whose keys come on demand needs one. A silent node may have restarted, and lost its keys.
-    fn wants_key(&self) -> bool {
-        if !self.is_metered() && !self.is_one_of_many.load(Ordering::Relaxed) {
-            return false;
+    /// Asks for a new key even without a packet, unless the path is metered.
+    pub(super) fn request_key(&self) {
+        lock(&self.sealers).is_due |= !self.is_metered();
+    }
+
+    /// Whether the node has confirmed a key.
+    pub(super) fn has_key(&self) -> bool {
+        lock(&self.sealers).current.is_some()
+    }
+
+    pub(super) fn handshake(&self) -> MutexGuard<'_, Handshake> {
+        lock(&self.handshake)
+    }
+
+    /// Keeps a packet until there is a key. Returns whether there was room.
+    pub(super) fn hold(&self, header: Option<[u8; TUN_HEADER]>, packet: &[u8]) -> bool {
+        let is_silent = self.is_silent();
+        let held = &mut lock(&self.sealers).held;
+        let has_room = !is_silent && held.len() < HELD_MAX;
+        held.extend(has_room.then(|| (header, packet.to_vec())));
+        has_room
+    }
+
+    /// The packets that have waited, once there is a key or no hope of one.
+    pub(super) fn release(&self) -> Vec<Held> {
+        let is_over = self.has_key() || self.is_silent();
+        if is_over { std::mem::take(&mut lock(&self.sealers).held) } else { Vec::new() }
+    }
+
+    /// Whether a new key is needed. A silent node may have restarted, and lost its keys.
+    pub(super) fn needs_key(&self) -> bool {
+        if lock(&self.sealers).is_due {
+            return true;
         }
         let lifetime = match (self.is_used.load(Ordering::Relaxed), self.is_silent()) {
             (false, false) => return false,
@@ -137,7 +177,7 @@ impl Peer {
 
     /// Whether the daemon has to be asked for a new key now.
     pub(super) fn begins_to_want_key(&self) -> bool {
-        let wants = self.wants_key();
+        let wants = self.handshake().needs_mesh();
         !self.has_asked.swap(wants, Ordering::Relaxed) && wants
     }
 
@@ -162,6 +202,7 @@ impl Peer {
             self.note_use();
         }
         lock(&self.path).hurry(now());
+        self.handshake().hurry(now());
     }
 
     /// Sends further frames to this address.
@@ -179,9 +220,17 @@ impl Peer {
         self.heard.store(millis(self.born).max(1), Ordering::Relaxed);
         if self.confirms.load(Ordering::Relaxed) == ticket {
             self.confirms.store(0, Ordering::Relaxed);
-            let mut sealers = lock(&self.sealers);
-            sealers.current = sealers.next.take().or(sealers.current.take());
+            self.use_next_key();
         }
+    }
+
+    fn use_next_key(&self) {
+        let mut sealers = lock(&self.sealers);
+        let Some(next) = sealers.next.take() else { return };
+        (sealers.current, sealers.since, sealers.is_due) = (Some(next), Some(now()), false);
+        drop(sealers);
+        self.is_used.store(false, Ordering::Relaxed);
+        self.handshake().end();
     }
 
     /// Records that authentic frames have come through the mesh. Call [`Self::heard`] afterwards.
@@ -214,15 +263,12 @@ impl Peer {
     /// key.
     pub(super) fn install(&self, sealer: Sealer, confirms: Option<u32>) {
         let mut sealers = lock(&self.sealers);
-        sealers.since = Some(now());
-        let sealer = Some(Arc::new(sealer));
-        match confirms {
-            None => (sealers.current, sealers.next) = (sealer, None),
-            Some(_) => sealers.next = sealer,
-        }
+        sealers.next = Some(Arc::new(sealer));
         self.confirms.store(confirms.unwrap_or_default(), Ordering::Relaxed);
         drop(sealers);
-        self.is_used.store(false, Ordering::Relaxed);
+        if confirms.is_none() {
+            self.use_next_key();
+        }
         lock(&self.path).request_probe();
     }
 
@@ -251,7 +297,8 @@ impl Peer {
 
     /// Whether the node does not answer.
     pub(super) fn is_silent(&self) -> bool {
-        lock(&self.path).is_silent()
+        let is_unreached = !self.has_key() && self.handshake().is_silent();
+        is_unreached || lock(&self.path).is_silent()
     }
 
     /// See [`Path::request_probe`].
@@ -261,7 +308,7 @@ impl Peer {
 
     /// Whether an answer can be expected.
     pub(super) fn may_answer(&self) -> bool {
-        !self.is_silent() && self.sealer().is_some()
+        !self.is_silent() && (self.has_key() || self.needs_key())
     }
 
     /// Whether the node has answered a probe since `time`.
@@ -303,14 +350,14 @@ impl Peer {
     }
 
     pub(super) fn status(&self) -> PeerStatus {
-        let wants_key = self.wants_key();
+        let (is_silent, wants_key) = (self.is_silent(), self.handshake().needs_mesh());
         let path = lock(&self.path);
         let age = lock(&self.sealers).since.map(|since| millis(since) / 1000);
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let heard = load(&self.heard);
         PeerStatus {
             address: Some(self.place()),
-            is_silent: path.is_silent(),
+            is_silent,
             is_relayed: path.way() == Way::Mesh,
             is_metered: self.is_metered(),
             wants_key,

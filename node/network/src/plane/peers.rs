@@ -13,11 +13,15 @@ use swarm_model::id::NodeId;
 use swarm_model::subnet::Subnet;
 
 use super::entry;
+use super::handshake::Step;
 use super::peer::Peer;
 use crate::control::{Hello, PeerStatus};
-use crate::frames::{Cipher, Opener, Sealer, Start, Ticket, addresses, ipv6_addresses};
+use crate::frames::{
+    Cipher, Credentials, Greeting, Opener, Own, Sealer, Start, Terms, Ticket, addresses,
+    ipv6_addresses,
+};
 use crate::ipv6::Prefix;
-use crate::time::now;
+use crate::time::{now, sequence};
 use crate::topology::Topology;
 
 /// Maximum number of tickets for one node that are valid at the same time.
@@ -26,6 +30,9 @@ const TICKETS_MAX: usize = 4;
 /// each other. The reason is that two nodes may start a key exchange at the same moment, and the tickets can then
 /// arrive in either order.
 const OVERLAP: Duration = Duration::from_secs(30);
+
+/// Up to this many peers get a key before their first packet. That also opens the way through a NAT.
+const FEW_PEERS: usize = 16;
 
 /// A ticket that this node has issued.
 #[derive(Debug, Clone)]
@@ -47,7 +54,7 @@ impl Issued {
 /// An immutable snapshot of all peers, for the threads that forward packets.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Routes {
-    peers: BTreeMap<NodeId, Arc<Peer>>,
+    pub(super) peers: BTreeMap<NodeId, Arc<Peer>>,
     /// The number of each peer, from [`entry::numbers`].
     numbers: BTreeMap<NodeId, u32>,
     /// The peers by their numbers.
@@ -62,6 +69,9 @@ pub(super) struct Routes {
     issued: BTreeMap<u32, Issued>,
     /// The ticket numbers in `issued`, oldest first.
     order: Vec<u32>,
+    /// The peers by their addresses in the cluster state.
+    pub(super) places: HashMap<SocketAddr, Arc<Peer>>,
+    credentials: Option<Credentials>,
 }
 
 impl Routes {
@@ -70,6 +80,14 @@ impl Routes {
             |(address, node): (&Ipv4Addr, &NodeId)| Some((*address, self.peers.get(node)?.clone()));
         self.remote.extend(topology.remote.iter().filter_map(owner));
         self.local.extend(topology.tasks.values().flat_map(|task| task.addresses.values()));
+    }
+
+    /// A ticket number that is not in use. The number 0 stands for no ticket.
+    fn free_number(&self) -> Result<u32, String> {
+        let numbers = random::<16>()?;
+        let mut candidates =
+            numbers.windows(3).map(|it| u32::from_be_bytes([0, it[0], it[1], it[2]]));
+        candidates.find(|it| *it > 0 && !self.issued.contains_key(it)).ok_or_else(taken)
     }
 
     /// All nodes.
@@ -157,6 +175,7 @@ pub(super) enum Destination {
 pub(super) struct Peers {
     start: Start,
     routes: RwLock<Arc<Routes>>,
+    silent: RwLock<BTreeSet<NodeId>>,
 }
 
 impl Peers {
@@ -165,7 +184,7 @@ impl Peers {
     /// # Errors
     /// When the machine's random number generator fails.
     pub(super) fn new() -> Result<Self, String> {
-        Ok(Self { start: Start(random()?), routes: RwLock::default() })
+        Ok(Self { start: Start(random()?), routes: RwLock::default(), silent: RwLock::default() })
     }
 
     pub(super) fn routes(&self) -> Arc<Routes> {
@@ -177,25 +196,32 @@ impl Peers {
         change(Arc::make_mut(&mut routes))
     }
 
-    /// Sets the peers and the addresses of tasks. The keys of removed nodes are dropped.
-    pub(super) fn set(&self, topology: &Topology) {
-        self.change(|routes| {
-            routes.peers.retain(|node, _| topology.peers.contains_key(node));
+    /// Sets the peers. The keys of removed nodes are dropped.
+    fn set_nodes(&self, topology: &Topology) {
+        self.change(|Routes { peers, numbers, entries, issued, order, places, .. }| {
+            peers.retain(|node, _| topology.peers.contains_key(node));
+            places.clear();
             for (node, place) in &topology.peers {
-                let new = || Arc::new(Peer::new(*node, *place));
-                let peer = routes.peers.entry(*node).or_insert_with(new);
+                let peer = peers.entry(*node).or_insert_with(|| Arc::new(Peer::new(*node, *place)));
                 peer.set_metered(topology.metered.contains(node));
-                peer.is_one_of_many.store(
-                    topology.peers.len() > crate::control::FEW_PEERS,
-                    std::sync::atomic::Ordering::Relaxed,
-                );
+                peer.handshake().identity = topology.identities.get(node).copied();
                 peer.expect_at(*place);
+                if topology.peers.len() <= FEW_PEERS && !peer.has_key() {
+                    peer.request_key();
+                }
+                places.insert(*place, peer.clone());
             }
-            let Routes { peers, numbers, entries, issued, order, .. } = routes;
             *numbers = entry::numbers(peers);
             *entries = numbers.iter().map(|(node, it)| (*it, peers[node].clone())).collect();
             issued.retain(|_, issued| peers.contains_key(&issued.peer.node));
             order.retain(|number| issued.contains_key(number));
+        });
+    }
+
+    /// Sets the peers and the addresses of tasks.
+    pub(super) fn set(&self, topology: &Topology) {
+        self.set_nodes(topology);
+        self.change(|routes| {
             routes.remote.clear();
             routes.local.clear();
             routes.add_tasks(topology);
@@ -226,6 +252,57 @@ impl Peers {
         });
     }
 
+    /// Takes the credentials of a new daemon. A copy of this node may have agreed on other keys meanwhile.
+    pub(super) fn identify(&self, credentials: Option<Credentials>) {
+        self.change(|routes| routes.credentials = credentials);
+        for peer in self.routes().all() {
+            peer.handshake().end();
+            if peer.has_key() {
+                peer.request_key();
+            }
+        }
+    }
+
+    /// The offer to send to `peer` now, if any, and the time of the next call.
+    pub(super) fn offer_due(&self, peer: &Peer) -> (Option<Vec<u8>>, Option<Instant>) {
+        if !peer.needs_key() {
+            peer.handshake().end();
+            return (None, None);
+        }
+        // The routes are always locked before a handshake.
+        let routes = self.routes();
+        peer.handshake().due(now(), peer.is_metered(), || self.greet(&routes, peer.node, None))
+    }
+
+    fn greet(&self, routes: &Routes, node: NodeId, offer: Option<&Greeting>) -> Option<Own> {
+        let (start, cipher) = (self.start, Cipher::here());
+        let terms =
+            Terms { sequence: sequence(), start, number: routes.free_number().ok()?, cipher };
+        Own::new(routes.credentials.as_ref()?, node, terms, offer)
+    }
+
+    /// Handles a greeting; `None` if it is refused. Returns the answer to send, if there is one.
+    pub(super) fn hear(&self, theirs: &Greeting, from: SocketAddr) -> Option<Option<Vec<u8>>> {
+        let (routes, node) = (self.routes(), theirs.sender());
+        let peer = routes.peers.get(&node)?;
+        let is_expected = peer.place() == from;
+        let step =
+            peer.handshake().hear(now(), routes.credentials.as_ref()?, theirs, is_expected)?;
+        let own = match step {
+            Step::Repeat(answer) => return Some(Some(answer)),
+            Step::Answer => self.greet(&routes, node, Some(theirs))?,
+            Step::Accept(offer) => *offer,
+        };
+        let answer = own.greeting.answers().map(|_| own.greeting.bytes.clone());
+        let [issued, used] = own.agree(theirs)?;
+        self.admit(node, &issued, Some(theirs.terms().start)).ok()?;
+        self.install(node, &used, answer.as_ref().map(|_| issued.number)).ok()?;
+        if let Some(answer) = &answer {
+            peer.handshake().answered = [theirs.bytes.clone(), answer.clone()];
+        }
+        Some(answer)
+    }
+
     /// Issues a ticket to a node. The ticket's key can be derived only after the node has answered.
     pub(super) fn offer(&self, node: NodeId) -> Result<Hello, String> {
         self.issue(node, None)
@@ -251,17 +328,23 @@ impl Peers {
     }
 
     fn issue(&self, node: NodeId, sender: Option<Start>) -> Result<Hello, String> {
-        let (secret, numbers) = (random()?, random::<16>()?);
+        let ticket = Ticket {
+            number: self.routes().free_number()?,
+            cipher: Cipher::here(),
+            secret: random()?,
+        };
+        self.admit(node, &ticket, sender).map(|()| Hello { start: self.start, ticket })
+    }
+
+    /// Accepts the frames of `node` that have this ticket.
+    fn admit(&self, node: NodeId, ticket: &Ticket, sender: Option<Start>) -> Result<(), String> {
         self.change(|routes| {
-            let peer = routes.peers.get(&node).ok_or_else(unknown)?.clone();
-            let candidates =
-                numbers.windows(3).map(|it| u32::from_be_bytes([0, it[0], it[1], it[2]]));
-            // The number 0 stands for no ticket.
-            let free = |number: &u32| *number > 0 && !routes.issued.contains_key(number);
-            let number =
-                candidates.into_iter().find(free).ok_or("no ticket number is free: try again")?;
-            let ticket = Ticket { number, cipher: Cipher::here(), secret };
-            let opener = sender.map(|start| Arc::new(Opener::new(&ticket, start)));
+            let (peer, number) =
+                (routes.peers.get(&node).ok_or_else(unknown)?.clone(), ticket.number);
+            if routes.issued.contains_key(&number) {
+                return Err(taken());
+            }
+            let opener = sender.map(|start| Arc::new(Opener::new(ticket, start)));
             let Routes { issued, order, .. } = routes;
             if sender.is_none() {
                 // Drop earlier offers that were never answered, so that they do not displace keys that the node
@@ -283,7 +366,7 @@ impl Peers {
                 .issued
                 .insert(number, Issued { ticket: ticket.clone(), at: now(), peer, opener });
             routes.order.push(number);
-            Ok(Hello { start: self.start, ticket })
+            Ok(())
         })
     }
 
@@ -320,15 +403,26 @@ impl Peers {
         later.into_iter().map(|(_, end)| end).min()
     }
 
-    /// The nodes that do not answer.
+    /// The nodes that did not answer at the last [`Self::find_silent`].
     pub(super) fn silent(&self) -> BTreeSet<NodeId> {
-        let routes = self.routes();
-        routes.all().filter(|peer| peer.is_silent()).map(|peer| peer.node).collect()
+        self.silent.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns whether the set of silent nodes has changed.
+    pub(super) fn find_silent(&self) -> bool {
+        let now: BTreeSet<_> =
+            self.routes().all().filter(|peer| peer.is_silent()).map(|peer| peer.node).collect();
+        let mut silent = self.silent.write().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *silent, now) != *silent
     }
 
     pub(super) fn status(&self) -> BTreeMap<NodeId, PeerStatus> {
         self.routes().peers.iter().map(|(node, peer)| (*node, peer.status())).collect()
     }
+}
+
+fn taken() -> String {
+    "no ticket number is free: try again".to_owned()
 }
 
 fn unknown() -> String {
@@ -344,173 +438,4 @@ fn random<const LENGTH: usize>() -> Result<[u8; LENGTH], String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::ipv6::Ipv6;
-    use crate::topology::LocalTask;
-    use swarm_model::id::{ClusterId, ObjectId, TaskId};
-
-    fn knowing(other: NodeId) -> Peers {
-        let peers = Peers::new().unwrap();
-        let place = "127.0.0.1:1".parse().unwrap();
-        peers.set(&Topology { peers: BTreeMap::from([(other, place)]), ..Topology::default() });
-        peers
-    }
-
-    /// Sends one frame from `from` to `to`, whose id is `node`. Returns whether `to` accepts the frame.
-    fn send(from: &Peers, to: &Peers, node: NodeId) -> bool {
-        let mut frame = Vec::new();
-        let routes = from.routes();
-        let Some(sealer) = routes.peers[&node].sealer() else { return false };
-        sealer.seal([b"packet", b""], &mut frame);
-        let routes = to.routes();
-        let opener = Opener::number(&frame).and_then(|number| routes.from(number));
-        opener.is_some_and(|(_, opener)| opener.open(&mut frame).is_some())
-    }
-
-    #[test]
-    fn two_nodes_agree_on_keys_and_replace_them() {
-        let [a, b] = [1, 2].map(NodeId::from_raw);
-        let (at_a, at_b) = (knowing(b), knowing(a));
-        for _round in 0..9 {
-            let offer = at_a.offer(b).unwrap();
-            let answer = at_b.answer(a, &offer).unwrap();
-            at_a.accept(b, &answer).unwrap();
-            // A repeated call changes nothing.
-            at_a.accept(b, &answer).unwrap();
-            assert!(send(&at_a, &at_b, b) && send(&at_b, &at_a, a));
-        }
-        assert_eq!(at_a.routes().issued.len(), TICKETS_MAX);
-        at_a.set(&Topology::default());
-        assert!(at_a.routes().issued.is_empty(), "the keys of a removed node are dropped");
-        assert!(at_a.offer(b).is_err());
-    }
-
-    #[test]
-    fn offers_that_cross_lose_no_frame() {
-        let [a, b] = [1, 2].map(NodeId::from_raw);
-        let (at_a, at_b) = (knowing(b), knowing(a));
-        let check = || assert!(send(&at_a, &at_b, b) && send(&at_b, &at_a, a));
-        let answer = at_b.answer(a, &at_a.offer(b).unwrap()).unwrap();
-        at_a.accept(b, &answer).unwrap();
-        // The first frame confirms the key.
-        at_b.routes().peers[&a].heard(answer.ticket.number, 1);
-        for _round in 0..9 {
-            let (offer_of_a, offer_of_b) = (at_a.offer(b).unwrap(), at_b.offer(a).unwrap());
-            check();
-            let answer_of_a = at_a.answer(b, &offer_of_b).unwrap();
-            check();
-            let answer_of_b = at_b.answer(a, &offer_of_a).unwrap();
-            check();
-            at_a.accept(b, &answer_of_b).unwrap();
-            check();
-            at_b.accept(a, &answer_of_a).unwrap();
-            check();
-        }
-    }
-
-    #[test]
-    fn a_node_that_does_not_answer_keeps_its_key() {
-        let [a, b] = [1, 2].map(NodeId::from_raw);
-        let (at_a, at_b) = (knowing(b), knowing(a));
-        let answer = at_b.answer(a, &at_a.offer(b).unwrap()).unwrap();
-        at_a.accept(b, &answer).unwrap();
-        for _attempt in 0..9 {
-            at_a.offer(b).unwrap();
-        }
-        assert!(send(&at_b, &at_a, a));
-    }
-
-    #[test]
-    fn packets_of_other_nodes_have_their_places() {
-        // With these ids, `entry::numbers` has to resolve a collision between the two nodes' numbers.
-        let [a, b] = [1, 1 << 32].map(NodeId::from_raw);
-        let [local, of_a, of_b, outside, other] =
-            [1, 2, 3, 4, 5].map(|last| Ipv4Addr::new(10, 0, 0, last));
-        let [prefix, foreign] = [1, 2].map(|id| Prefix::of(ClusterId::from_raw(id)));
-        let peers = Peers::new().unwrap();
-        let task = LocalTask {
-            addresses: BTreeMap::from([(ObjectId::from_raw(1), local)]),
-            ..LocalTask::default()
-        };
-        peers.set(&Topology {
-            tasks: BTreeMap::from([(TaskId::from_raw(1), task)]),
-            ipv6: Some(Ipv6 { prefix, networks: BTreeSet::new() }),
-            remote: BTreeMap::from([(of_a, a), (of_b, b)]),
-            peers: [a, b].map(|node| (node, "127.0.0.1:1".parse().unwrap())).into(),
-            ..Topology::default()
-        });
-        let routes = peers.routes();
-        let place = |from, to| routes.place(&routes.peers[&a], (from, to));
-        assert_eq!(place(of_a, local), Some(Destination::Containers));
-        assert_eq!(place(of_a, outside), Some(Destination::Containers), "a reply to a client");
-        for node in [a, b] {
-            let place = routes.place(&routes.peers[&node], (outside, local));
-            let Some(Destination::Entered(number)) = place else { panic!("{place:?}") };
-            assert_eq!(routes.entered(number).map(|peer| peer.node), Some(node));
-        }
-        for (from, to) in
-            [(of_b, local), (of_a, of_b), (local, local), (outside, other), (outside, of_b)]
-        {
-            assert_eq!(place(from, to), None, "{from} {to}");
-        }
-        let all = [local, of_a, of_b, outside].into_iter();
-        let all: Vec<_> = all.flat_map(|it| [prefix.address(it), foreign.address(it)]).collect();
-        for (from, to) in all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to))) {
-            let packet = [&[0x60; 8][..], &from.octets(), &to.octets()].concat();
-            let expected = match (prefix.ipv4(from), prefix.ipv4(to)) {
-                (Some(from), to) if from == of_a && to.is_none_or(|to| to == local) => {
-                    Some(Destination::Containers)
-                }
-                (None, Some(to)) if to == local => Some(Destination::Entered(routes.numbers[&a])),
-                _ => None,
-            };
-            assert_eq!(routes.admit(&routes.peers[&a], &packet), expected, "{from} {to}");
-        }
-    }
-
-    #[test]
-    fn a_node_that_restarted_uses_no_key_again() {
-        let [a, b] = [1, 2].map(NodeId::from_raw);
-        let (at_a, at_b) = (knowing(b), knowing(a));
-        let offer = at_a.offer(b).unwrap();
-        let answer = at_b.answer(a, &offer).unwrap();
-        at_a.accept(b, &answer).unwrap();
-        let restarted = knowing(a);
-        let _late = restarted.answer(a, &offer).unwrap();
-        assert!(!send(&restarted, &at_a, a), "the same ticket gives another key after a restart");
-    }
-
-    #[test]
-    fn a_ticket_that_arrives_again_after_its_successor_uses_no_counter_again() {
-        let [a, b] = [1, 2].map(NodeId::from_raw);
-        let (at_a, at_b) = (knowing(b), knowing(a));
-        let answers = [(); 2].map(|()| at_b.answer(a, &at_a.offer(b).unwrap()).unwrap());
-        for answer in [&answers[0], &answers[1], &answers[0]] {
-            at_a.accept(b, answer).unwrap();
-            assert!(
-                send(&at_a, &at_b, b),
-                "the frame has a new counter, so it does not count as a replay"
-            );
-        }
-    }
-
-    #[test]
-    fn an_old_key_ends_soon_after_its_node_uses_a_new_one() {
-        let [a, b] = [1, 2].map(NodeId::from_raw);
-        let (at_a, at_b) = (knowing(b), knowing(a));
-        let answer = || at_b.answer(a, &at_a.offer(b).unwrap()).unwrap();
-        at_a.accept(b, &answer()).unwrap();
-        at_b.change(|routes| routes.issued.values_mut().for_each(|it| it.at -= OVERLAP));
-        let new = answer();
-        assert_eq!(at_b.retire(now() + 9 * OVERLAP), None);
-        assert!(send(&at_a, &at_b, b), "the old key is valid until the new one is used");
-        at_a.accept(b, &new).unwrap();
-        assert!(send(&at_a, &at_b, b));
-        let end = at_b.retire(now()).expect("the old key stays valid for frames in flight");
-        assert_eq!(at_b.routes().issued.len(), 2);
-        assert_eq!(at_b.retire(end), None);
-        assert_eq!(at_b.routes().order, [new.ticket.number]);
-        assert!(send(&at_a, &at_b, b));
-    }
-}
+mod tests;

@@ -216,7 +216,16 @@ impl Reconciler {
 
     /// Like [`Self::set`] for a change of the topology; `None` if there is no topology yet.
     pub(super) fn change(&self, change: &Change) -> Option<Vec<String>> {
-        let mut state = self.lock();
+        self.patch(self.lock(), change, None)
+    }
+
+    /// `silent` replaces the nodes that are avoided. The change must touch all tasks of those that differ.
+    fn patch(
+        &self,
+        mut state: MutexGuard<'_, State>,
+        change: &Change,
+        silent: Option<BTreeSet<NodeId>>,
+    ) -> Option<Vec<String>> {
         let State { network, forwarding, lans, wanted, avoided, problems, .. } = &mut *state;
         let topology = wanted.as_mut()?;
         let had_clients = topology.has_outside_clients();
@@ -224,13 +233,23 @@ impl Reconciler {
         if before.tasks != after.tasks {
             self.update_lans(lans, topology);
         }
-        self.peers.change_tasks([&before, &after], &topology.peers);
-        let (before, after) = (before.avoiding(avoided), after.avoiding(avoided));
+        let (old, mut has_routes) = (before.avoiding(avoided), true);
+        if let Some(silent) = silent {
+            *avoided = silent;
+        } else if change.has_nodes() {
+            self.peers.set(topology);
+            network.set_return_routes(topology, &mut |_, done| has_routes &= done.is_ok());
+        } else {
+            self.peers.change_tasks([&before, &after], &topology.peers);
+        }
+        let (before, after) = (old, after.avoiding(avoided));
         let parts = [&*before, &*after];
         let on_host =
             |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
-        let has_same_ports = before.ports.iter().map(on_host).eq(after.ports.iter().map(on_host));
-        let is_done = !needs_retry(problems)
+        let has_same_ports = !change.has_nodes()
+            && before.ports.iter().map(on_host).eq(after.ports.iter().map(on_host));
+        let is_done = has_routes
+            && !needs_retry(problems)
             && had_clients == topology.has_outside_clients()
             && network.change(parts).is_ok()
             && (has_same_ports && network.fits_host(&after) || self.update_host(network, topology))
@@ -265,10 +284,14 @@ impl Reconciler {
         }
     }
 
-    /// Applies the topology again after the set of silent nodes has changed.
+    /// Follows a change of the set of silent nodes.
     pub(super) fn refresh(&self) {
-        self.apply(&mut self.lock());
-        self.wake.notify();
+        let (state, silent) = (self.lock(), self.peers.silent());
+        if let Some(change) =
+            state.wanted.as_ref().map(|it| Change::touching(it, &(&silent ^ &state.avoided)))
+        {
+            self.patch(state, &change, Some(silent));
+        }
     }
 
     /// The current failures, and the published ports that other programs use.

@@ -134,11 +134,15 @@ impl Plane {
                 }
                 Ok(Response::Status(status))
             }
+            Request::Identify(credentials) => {
+                self.peers.identify(credentials.map(|it| *it));
+                Ok(Response::Done(Vec::new()))
+            }
             Request::Set(topology) => Ok(Response::Done(self.set(*topology))),
             Request::Change(change) => {
                 let problems =
                     self.reconciler.change(&change).ok_or("there is no topology to change")?;
-                if change.has_tasks() || !self.peers.silent().is_empty() {
+                if change.has_tasks() || change.has_nodes() || !self.peers.silent().is_empty() {
                     self.paths.check();
                 }
                 Ok(Response::Done(problems))

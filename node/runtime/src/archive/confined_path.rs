@@ -3,14 +3,11 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat2};
+use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat};
 use rustix::io::Errno;
 
 use super::ArchiveError;
 
-/// Maximum number of attempts to resolve a path. The kernel asks for a retry if a rename happens during the
-/// lookup.
-const TRIES: u32 = 100;
 /// The mode for parent directories that have no entry in the archive.
 const DIR_MODE: u32 = 0o755;
 
@@ -39,16 +36,8 @@ pub(super) fn open_with(
         Links::Beneath => ResolveFlags::BENEATH,
         Links::InRoot => ResolveFlags::IN_ROOT,
     };
-    let inside = confined | ResolveFlags::NO_MAGICLINKS;
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    let mut last = Errno::AGAIN;
-    for _try in 0..TRIES {
-        match openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), inside) {
-            Err(Errno::AGAIN | Errno::INTR) => last = Errno::AGAIN,
-            opened => return opened,
-        }
-    }
-    Err(last)
+    swarm_file::tree::resolve(root, path, flags, confined | ResolveFlags::NO_MAGICLINKS)
 }
 
 /// Opens a directory as a root for later calls. The directory need not be readable.

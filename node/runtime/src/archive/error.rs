@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use swarm_file::shown::plain;
+
 /// An error during a copy. All entries before the error were copied, and no later entries.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
@@ -42,24 +44,6 @@ pub enum ArchiveError {
         /// The system's error.
         source: io::Error,
     },
-}
-
-/// Maximum number of characters of a path that are shown.
-const SHOWN_MAX: usize = 300;
-
-/// Formats a path for a terminal: on one line, without control characters.
-pub(super) fn plain(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let mut all = text.chars();
-    let mut shown: String = all.by_ref().take(SHOWN_MAX).map(printable).collect();
-    if all.next().is_some() {
-        shown.push('…');
-    }
-    shown
-}
-
-fn printable(character: char) -> char {
-    if character.is_control() { '?' } else { character }
 }
 
 impl ArchiveError {

@@ -1,27 +1,23 @@
 //! Checks the targets of links in an archive. In each function, `shown` is the link's path for error messages.
 
+use std::ffi::OsStr;
 use std::fmt::Display;
-use std::io::Read;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use tar::Entry;
+use swarm_file::archive::Member;
+use swarm_file::shown::plain;
 
 use super::ArchiveError;
-use super::error::plain;
 
 /// The target of a link, which may be absolute.
-pub(super) fn any_target<R: Read>(
-    entry: &Entry<'_, R>,
-    shown: &Path,
-) -> Result<PathBuf, ArchiveError> {
-    let target = entry.link_name().map_err(ArchiveError::Damaged)?;
-    let target =
-        target.ok_or_else(|| ArchiveError::refused(shown, "it is a link without a target"))?;
-    Ok(target.into_owned())
+pub(super) fn any_target(entry: &Member, shown: &Path) -> Result<PathBuf, ArchiveError> {
+    let target = (!entry.link.is_empty()).then(|| OsStr::from_bytes(&entry.link).into());
+    target.ok_or_else(|| ArchiveError::refused(shown, "it is a link without a target"))
 }
 
 /// The target of a link, which must be relative.
-pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<PathBuf, ArchiveError> {
+pub(super) fn target(entry: &Member, shown: &Path) -> Result<PathBuf, ArchiveError> {
     let target = any_target(entry, shown)?;
     if target.is_absolute() {
         return Err(refused(shown, &target, ", an absolute path"));

@@ -12,7 +12,7 @@ mod link;
 mod metadata;
 mod pack;
 mod partial_file;
-pub mod pax;
+
 mod restore;
 mod skipped_files;
 #[cfg(test)]

@@ -15,7 +15,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use tar::{Entry, EntryType, Header};
+use swarm_file::archive::Member;
+use tar::EntryType;
 
 use super::partial_file::Part;
 use super::unpack::{fill, unsupported};
@@ -61,7 +62,7 @@ pub(crate) fn restore(
     let base = Path::new("/").join(confined_path::of_person(path)?);
     walk::directory(root.as_fd(), &base, Missing::Fail)?;
     let mut restorer = Restorer { root, base, owners, open: Vec::new() };
-    input::entries(input, |entry| restorer.entry(entry))?;
+    input::entries(input, |name, entry, content| restorer.entry(name, entry, content))?;
     restorer.close_directories(Path::new("/"))
 }
 
@@ -119,23 +120,27 @@ struct Restorer<Root> {
 }
 
 impl<Root: AsFd> Restorer<Root> {
-    fn entry<R: Read>(&mut self, mut entry: Entry<'_, R>) -> Result<(), ArchiveError> {
-        let kind = entry.header().entry_type();
-        let path = self.destination(&entry.path().map_err(ArchiveError::Damaged)?)?;
-        if kind.is_pax_global_extensions() || kind.is_dir() && path == self.base {
+    fn entry(
+        &mut self,
+        shown: &Path,
+        entry: &Member,
+        content: &mut dyn Read,
+    ) -> Result<(), ArchiveError> {
+        let (kind, path) = (entry.kind, self.destination(shown)?);
+        if kind.is_dir() && path == self.base {
             return Ok(());
         }
         if path == self.base {
             return Err(ArchiveError::at("write", &path, Errno::ISDIR));
         }
         self.close_directories(&path)?;
-        let rights = self.rights(entry.header(), &path)?;
+        let rights = self.rights(entry, &path)?;
         match kind {
             EntryType::Directory => self.directory(path, rights),
-            EntryType::Regular | EntryType::Continuous => self.file(&path, rights, &mut entry),
-            EntryType::Symlink => self.symlink(&path, rights, &link::any_target(&entry, &path)?),
+            EntryType::Regular | EntryType::Continuous => self.file(&path, rights, entry, content),
+            EntryType::Symlink => self.symlink(&path, rights, &link::any_target(entry, &path)?),
             EntryType::Link => {
-                self.hard_link(&path, &self.destination(&link::any_target(&entry, &path)?)?)
+                self.hard_link(&path, &self.destination(&link::any_target(entry, &path)?)?)
             }
             other => Err(unsupported(&path, other)),
         }
@@ -147,11 +152,10 @@ impl<Root: AsFd> Restorer<Root> {
         Ok(self.base.components().chain(names.components()).collect())
     }
 
-    fn rights(&self, header: &Header, path: &Path) -> Result<Rights, ArchiveError> {
+    fn rights(&self, entry: &Member, path: &Path) -> Result<Rights, ArchiveError> {
         let (uid, gid) = match self.owners.ids {
             Some((uid, gid)) => (uid.into(), gid.into()),
-            // Some programs leave these fields blank.
-            None => (header.uid().unwrap_or_default(), header.gid().unwrap_or_default()),
+            None => (entry.uid, entry.gid),
         };
         // The kernel treats the highest id as "leave unchanged".
         let id = |id: u64| {
@@ -161,7 +165,7 @@ impl<Root: AsFd> Restorer<Root> {
         Ok(Rights {
             uid: Uid::from_raw(id(uid)?),
             gid: Gid::from_raw(id(gid)?),
-            mode: header.mode().unwrap_or(0o755) & 0o7777,
+            mode: entry.mode.unwrap_or(0o755),
             is_required: self.owners.is_required,
         })
     }
@@ -209,17 +213,18 @@ impl<Root: AsFd> Restorer<Root> {
     }
 
     /// Writes a file. The file gets its name only after it is complete and has its owner and mode.
-    fn file<R: Read>(
+    fn file(
         &self,
         path: &Path,
         rights: Rights,
-        entry: &mut Entry<'_, R>,
+        entry: &Member,
+        content: &mut dyn Read,
     ) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("write", path, error);
         let (dir, name) = self.parent(path, Missing::Create)?;
         let part = Part::new(&dir).map_err(failed)?;
         let new = part.file(Mode::from_raw_mode(0o600)).map_err(failed)?;
-        fill(&new.file, entry, path)?;
+        fill(&new.file, entry, content, path)?;
         part.take(&new).map_err(failed)?;
         rights.apply(&new.file, path)?;
         part.replace(&name).map_err(failed)

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::error::plain;
+use swarm_file::shown::plain;
 
 /// Maximum number of files that are listed by name. Further files are only counted.
 const NAMED_MAX: usize = 100;

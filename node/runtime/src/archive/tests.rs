@@ -165,13 +165,13 @@ fn a_deep_tree_is_packed_on_a_small_stack_and_a_deeper_one_is_refused() {
         let small = std::thread::Builder::new().stack_size(128 << 10);
         small.spawn(pack).unwrap().join().unwrap()
     };
-    let deep = ["d"; 200].join("/");
+    let deep = ["d"; 250].join("/");
     fs::create_dir_all(home.path().join(&deep)).unwrap();
     fs::write(home.path().join(&deep).join("file"), "x").unwrap();
     assert!(packed().unwrap().is_empty());
     fs::create_dir(home.path().join(&deep).join("d")).unwrap();
     let refused = packed().unwrap_err();
-    assert!(refused.contains("nested more than 200 levels"), "{refused}");
+    assert!(refused.contains("nested more than 250 levels"), "{refused}");
 }
 
 #[test]

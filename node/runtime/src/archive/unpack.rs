@@ -12,11 +12,12 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use tar::{Entry, EntryType};
+use swarm_file::archive::Member;
+use tar::EntryType;
 
-use super::confined_path::Links;
+use super::confined_path::{self, Links};
 use super::partial_file::Part;
-use super::{ArchiveError, SkippedFiles, confined_path, input, link};
+use super::{ArchiveError, SkippedFiles, input, link};
 
 /// How the names in an archive are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +75,7 @@ pub(crate) fn unpack_with(
     };
     let mut unpacker =
         Unpacker { base, top, first: None, naming, left_out: SkippedFiles::default() };
-    input::entries(input, |entry| unpacker.entry(entry))?;
+    input::entries(input, |name, entry, content| unpacker.entry(name, entry, content))?;
     Ok(unpacker.left_out)
 }
 
@@ -89,24 +90,24 @@ struct Unpacker {
 }
 
 impl Unpacker {
-    fn entry<R: Read>(&mut self, mut entry: Entry<'_, R>) -> Result<(), ArchiveError> {
-        let shown = entry.path().map_err(ArchiveError::Damaged)?.into_owned();
-        let kind = entry.header().entry_type();
-        if kind.is_pax_global_extensions() {
-            return Ok(());
-        }
-        let path = self.renamed(&shown)?;
-        match kind {
-            EntryType::Directory => self
-                .directory(&path, &entry)
-                .map_err(|error| ArchiveError::at("make", &shown, error)),
-            EntryType::Regular | EntryType::Continuous => self.file(&path, &mut entry),
+    fn entry(
+        &mut self,
+        shown: &Path,
+        entry: &Member,
+        content: &mut dyn Read,
+    ) -> Result<(), ArchiveError> {
+        let path = self.renamed(shown)?;
+        match entry.kind {
+            EntryType::Directory => {
+                self.directory(&path, entry).map_err(|error| ArchiveError::at("make", shown, error))
+            }
+            EntryType::Regular | EntryType::Continuous => self.file(&path, entry, content),
             EntryType::Symlink => {
                 // Skip a link only if it is inside a copied directory. If the link is the copied file itself,
                 // skipping it would report success although nothing was copied.
                 let is_inside = shown.components().count() > 1;
-                let target = link::target(&entry, &shown);
-                match target.and_then(|target| self.symlink(&path, &target, &shown)) {
+                let target = link::target(entry, shown);
+                match target.and_then(|target| self.symlink(&path, &target, shown)) {
                     Err(ArchiveError::Refused { entry, why })
                         if self.naming == Naming::Copied && is_inside =>
                     {
@@ -117,10 +118,10 @@ impl Unpacker {
                 }
             }
             EntryType::Link => {
-                let target = self.renamed(&link::target(&entry, &shown)?)?;
-                self.hard_link(&path, &target, &shown)
+                let target = self.renamed(&link::target(entry, shown)?)?;
+                self.hard_link(&path, &target, shown)
             }
-            other => Err(unsupported(&shown, other)),
+            other => Err(unsupported(shown, other)),
         }
     }
 
@@ -150,13 +151,13 @@ impl Unpacker {
         Ok((confined_path::make_dirs(self.base.as_fd(), above)?, name.to_owned()))
     }
 
-    fn directory<R: Read>(&self, path: &Path, entry: &Entry<'_, R>) -> Result<(), Errno> {
+    fn directory(&self, path: &Path, entry: &Member) -> Result<(), Errno> {
         if path.as_os_str().is_empty() {
             return Ok(());
         }
         let (dir, name) = self.parent(path)?;
         // The owner must be able to write to the directory, so that the following entries can be created in it.
-        let mode = entry.header().mode().unwrap_or(0o755) & 0o777 | 0o700;
+        let mode = entry.mode.unwrap_or(0o755) & 0o777 | 0o700;
         match mkdirat(&dir, &name, Mode::from_raw_mode(mode)) {
             Err(Errno::EXIST) => confined_path::open_dir(&self.base, path).map(drop),
             made => made,
@@ -164,13 +165,18 @@ impl Unpacker {
     }
 
     /// Writes a file; it only becomes visible when it is complete.
-    fn file<R: Read>(&self, path: &Path, entry: &mut Entry<'_, R>) -> Result<(), ArchiveError> {
+    fn file(
+        &self,
+        path: &Path,
+        entry: &Member,
+        content: &mut dyn Read,
+    ) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("write", path, error);
         let (dir, name) = self.parent(path).map_err(failed)?;
         let part = Part::new(&dir).map_err(failed)?;
-        let mode = entry.header().mode().unwrap_or(0o644) & 0o777;
+        let mode = entry.mode.unwrap_or(0o644) & 0o777;
         let new = part.file(Mode::from_raw_mode(mode)).map_err(failed)?;
-        fill(&new.file, entry, path)?;
+        fill(&new.file, entry, content, path)?;
         part.take(&new).and_then(|()| part.replace(&name)).map_err(failed)
     }
 
@@ -221,27 +227,25 @@ pub(super) fn unsupported(shown: &Path, kind: EntryType) -> ArchiveError {
 }
 
 /// Writes the content and the modification time of `entry` to a new file for `path`.
-pub(super) fn fill<R: Read>(
+pub(super) fn fill(
     mut file: &File,
-    entry: &mut Entry<'_, R>,
+    entry: &Member,
+    content: &mut dyn Read,
     path: &Path,
 ) -> Result<(), ArchiveError> {
     let failed =
         |error| ArchiveError::at("write", path, Errno::from_io_error(&error).unwrap_or(Errno::IO));
-    let at = i64::try_from(entry.header().mtime().unwrap_or_default()).unwrap_or_default();
-    let (mut part, mut left) = (vec![0; 64 << 10], entry.size());
+    let mut part = vec![0; 64 << 10];
     loop {
-        let count = entry.read(&mut part).map_err(ArchiveError::Damaged)?;
+        let count = content.read(&mut part).map_err(ArchiveError::Damaged)?;
         if count == 0 {
             break;
         }
-        left = left.saturating_sub(count as u64);
+
         io::Write::write_all(&mut file, &part[..count]).map_err(failed)?;
     }
-    if left > 0 {
-        return Err(ArchiveError::Damaged(io::ErrorKind::UnexpectedEof.into()));
-    }
-    let moment = Timespec { tv_sec: at, tv_nsec: 0 };
+
+    let moment = Timespec { tv_sec: entry.mtime, tv_nsec: 0 };
     let times = Timestamps { last_access: moment, last_modification: moment };
     // Not every file system supports timestamps.
     futimens(file, &times).ok();

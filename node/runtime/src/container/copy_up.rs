@@ -4,40 +4,34 @@
 //! Other processes may have the volume open, so all names are looked up relative to a descriptor, and no link is
 //! followed. These processes can also lock any file in the volume, so the lock for the copy is outside of it.
 
-use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, OsStr};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use rustix::fs::XattrFlags;
 use rustix::fs::{
-    AtFlags, CWD, Dir, FileType, FlockOperation, Gid, Mode, OFlags, RenameFlags, ResolveFlags,
-    Stat, Timespec, Timestamps, Uid, chownat, fchmod, fchown, fgetxattr, flistxattr, flock,
-    fsetxattr, fstat, futimens, linkat, mkdirat, mknodat, openat, readlinkat, renameat_with,
-    statat, symlinkat, syncfs, unlinkat,
+    AtFlags, CWD, Dir, FileType, FlockOperation, Gid, Mode, OFlags, RenameFlags, Stat, Timespec,
+    Timestamps, Uid, XattrFlags, chownat, fchmod, fchown, fgetxattr, flistxattr, flock, fsetxattr,
+    fstat, futimens, mkdirat, openat, renameat_with, statat, syncfs, unlinkat,
 };
 use rustix::io::{Errno, Result};
 use rustix::process::geteuid;
 use swarm_file::DiskReserve;
+use swarm_file::tree::{self, Entry, HardLinks, Step, Walk};
 
 use super::copy_up_share::{self, is_on_share};
-use super::{path_lookup, remove};
+use super::remove;
 
 /// The staging directory that holds the files until all are copied. If a volume contains this directory, filling
 /// was interrupted.
 pub(super) const UNFINISHED: &CStr = c".swarm-unfinished";
 /// A directory that even a newly created file system contains.
 const OWN: &CStr = c"lost+found";
-/// Maximum depth of nested directories; real images are not that deep. Each level uses two descriptors.
-const DEPTH: usize = 400;
 /// Maximum memory in bytes for the paths of files with several names. An image may have millions of such files
 /// with long paths, and the task's memory limit does not always apply to the copy.
 const LINKS_BYTES: usize = 32 << 20;
-/// The approximate memory in bytes for one such file, without its path.
-const LINK_BYTES: usize = 128;
 /// Number of bytes that are copied at a time.
 const PART: u64 = 8 << 20;
 pub(super) const DIRECTORY: OFlags =
@@ -186,119 +180,44 @@ pub(super) fn names(dir: &OwnedFd) -> Result<Vec<CString>> {
     Ok(names?.into_iter().filter(is_entry).collect())
 }
 
-/// A directory that is being copied.
-struct Level {
-    from: OwnedFd,
-    to: OwnedFd,
-    /// The path of `to`, relative to the staging directory.
-    path: PathBuf,
-    about: Stat,
-    /// The entries that are still to be copied.
-    names: std::vec::IntoIter<CString>,
-}
-
-impl Level {
-    fn new(from: OwnedFd, to: OwnedFd, path: PathBuf) -> Result<Self> {
-        let (about, names) = (fstat(&from)?, names(&from)?.into_iter());
-        Ok(Self { from, to, path, about, names })
-    }
-}
-
-/// The files with several names that have been copied.
-struct HardLinks<'a> {
-    staging: &'a OwnedFd,
-    /// The directory and the name of each file's copy, by device and inode of the original.
-    copies: BTreeMap<(u64, u64), (PathBuf, CString)>,
-    /// The number of bytes by which `copies` may still grow.
-    bytes_left: usize,
-}
-
-impl HardLinks<'_> {
-    /// Creates `name` as a hard link to an earlier copy of the file. Returns `false` if the caller has to copy the
-    /// file: no earlier copy is recorded, or the volume's file system refuses the link.
-    fn link(&mut self, level: &Level, name: &CStr, about: &Stat) -> bool {
-        if about.st_nlink < 2 {
-            return false;
-        }
-        let file = (about.st_dev, about.st_ino);
-        let how = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-        let is_linked = self.copies.get(&file).is_some_and(|(dir, first)| {
-            path_lookup::open(self.staging, dir, OFlags::PATH | OFlags::DIRECTORY, how)
-                .and_then(|dir| linkat(dir, first.as_c_str(), &level.to, name, AtFlags::empty()))
-                .is_ok()
-        });
-        let bytes = LINK_BYTES + level.path.as_os_str().len() + name.to_bytes().len();
-        if !is_linked && bytes <= self.bytes_left {
-            self.bytes_left -= bytes;
-            self.copies.insert(file, (level.path.clone(), name.to_owned()));
-        }
-        is_linked
-    }
-}
-
-/// Copies all entries of a directory. This function avoids recursion, because the stack may be small.
+/// Copies all entries of a directory.
 pub(super) fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
-    let mut open = vec![Level::new(from.try_clone()?, to.try_clone()?, PathBuf::from("."))?];
-    let mut links = HardLinks { staging: to, copies: BTreeMap::new(), bytes_left: LINKS_BYTES };
-    while let Some(level) = open.last_mut() {
-        if let Some(name) = level.names.next() {
-            room.take_file(&level.to)?;
-            if let Some(inner) = copy(level, &name, &mut links, room)? {
-                open.push(inner);
+    let (mut walk, mut links, mut made) =
+        (Walk::default(), HardLinks::new(LINKS_BYTES), Vec::<File>::new());
+    walk.enter(from.try_clone()?.into(), ".".into())?;
+    while let Some(step) = walk.step().map_err(|_deep| Errno::LOOP)? {
+        let (entry, name) = match step {
+            Step::Entry(dir, name, path) => (Entry::find_open(dir, &name, path)?, name),
+            Step::End(from, _) => {
+                made.pop().map_or(Ok(()), |to| copy_attributes(to, &from, &fstat(&from)?))?;
+                continue;
             }
-            if open.len() > DEPTH {
-                return Err(Errno::LOOP.into());
+        };
+        let (dir, about) = (made.last().map_or(to.as_fd(), AsFd::as_fd), fstat(&entry.handle)?);
+        room.take_file(dir)?;
+        // If the volume's file system refuses a hard link, it gets another copy.
+        if links.first(&entry).is_some_and(|first| tree::link(to, first, dir, &name).is_ok()) {
+            continue;
+        }
+        links.note(&entry);
+        match tree::create(dir, &name, about.st_mode, &entry.target()?, about.st_rdev)? {
+            Some(inner) if entry.about.is_dir() => {
+                made.push(inner);
+                walk.enter(entry.handle, entry.path)?;
             }
-        } else if let Some(Level { from, to, about, .. }) = open.pop()
-            && !open.is_empty()
-        {
-            copy_attributes(to, from, &about)?;
+            Some(mut file) => {
+                while let copied @ 1.. = io::copy(&mut (&entry.handle).take(PART), &mut file)? {
+                    room.take(&file, copied)?;
+                }
+                copy_attributes(&file, &entry.handle, &about)?;
+            }
+            None => {
+                let (uid, gid) = owner(&about);
+                unless_squashed(chownat(dir, &name, uid, gid, AtFlags::SYMLINK_NOFOLLOW), dir)?;
+            }
         }
     }
     Ok(())
-}
-
-/// Copies an entry. A directory is created empty and returned, so that the caller can copy its entries.
-fn copy(
-    level: &Level,
-    name: &CStr,
-    links: &mut HardLinks<'_>,
-    room: &mut DiskReserve,
-) -> io::Result<Option<Level>> {
-    let Level { from, to, .. } = level;
-    let about = statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
-    match FileType::from_raw_mode(about.st_mode) {
-        FileType::Directory => {
-            mkdirat(to, name, Mode::RWXU)?;
-            let from = openat(from, name, DIRECTORY, Mode::empty())?;
-            let to = openat(to, name, DIRECTORY, Mode::empty())?;
-            let path = level.path.join(OsStr::from_bytes(name.to_bytes()));
-            return Ok(Some(Level::new(from, to, path)?));
-        }
-        _ if links.link(level, name, &about) => return Ok(None),
-        FileType::RegularFile => {
-            let read = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-            let write = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-            let from = File::from(openat(from, name, read, Mode::empty())?);
-            let mut to = File::from(openat(to, name, write, Mode::RUSR)?);
-            loop {
-                let copied = io::copy(&mut (&from).take(PART), &mut to)?;
-                room.take(&to, copied)?;
-                if copied < PART {
-                    break;
-                }
-            }
-            copy_attributes(&to, &from, &about)?;
-            return Ok(None);
-        }
-        FileType::Symlink => symlinkat(readlinkat(from, name, Vec::new())?, to, name)?,
-        kind => {
-            mknodat(to, name, kind, Mode::from_raw_mode(about.st_mode & 0o7777), about.st_rdev)?;
-        }
-    }
-    let (uid, gid) = owner(&about);
-    unless_squashed(chownat(to, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW), to)?;
-    Ok(None)
 }
 
 /// The result of changing an owner on the file system of `on`. A server that does not trust root chooses the
@@ -347,8 +266,10 @@ fn time(seconds: i64, nanoseconds: impl TryInto<i64>) -> Timespec {
 
 #[cfg(test)]
 mod tests {
+    use rustix::fs::mknodat;
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+    use std::path::PathBuf;
 
     use super::*;
 
@@ -514,22 +435,6 @@ mod tests {
         fill(DiskReserve::beyond(SMALL, u64::MAX)).unwrap_err();
         fill(DiskReserve::beyond(SMALL, 0)).unwrap();
         assert_eq!(left().len(), 2);
-    }
-
-    #[test]
-    fn the_memory_for_hard_links_is_limited() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = directory(home.path(), "dir", 0o755, &["a", "b"]);
-        let open = || OwnedFd::from(File::open(&dir).unwrap());
-        let (staging, level) = (open(), Level::new(open(), open(), PathBuf::from(".")).unwrap());
-        let bytes_left = LINK_BYTES + 2;
-        let mut links = HardLinks { staging: &staging, copies: BTreeMap::new(), bytes_left };
-        for (first, second, is_linked) in [(c"a", c"a2", true), (c"b", c"b2", false)] {
-            let mut about = statat(&staging, first, AtFlags::empty()).unwrap();
-            about.st_nlink = 2;
-            assert!(!links.link(&level, first, &about));
-            assert_eq!(links.link(&level, second, &about), is_linked);
-        }
     }
 
     #[test]

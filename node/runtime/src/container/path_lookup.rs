@@ -9,14 +9,12 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat, openat2, readlinkat};
+use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat, readlinkat};
 use rustix::io::{Errno, Result};
+pub(super) use swarm_file::tree::resolve as open;
 
 /// Maximum number of directories and links in one path: a path has at most 4096 bytes.
 const STEPS: u32 = 4096;
-/// Maximum number of attempts to resolve one path. This many attempts take about 0.1 s. The number is high because
-/// nine out of ten attempts to resolve a long path fail while files are constantly being renamed.
-const TRIES: u32 = 10_000;
 const DIRECTORY: Mode = Mode::from_raw_mode(0o755);
 const FILE: Mode = Mode::from_raw_mode(0o644);
 /// Flags for a lookup that neither leaves the root nor follows links.
@@ -34,23 +32,6 @@ pub(super) enum Kind {
 
 fn find(root: impl AsFd, path: &Path, how: ResolveFlags) -> Result<OwnedFd> {
     open(root, path, OFlags::PATH, how)
-}
-
-/// Opens `path` below `root`. The kernel refuses a path that contains `..` if anything on the machine is renamed
-/// or mounted during the lookup. In that case, the call is retried.
-pub(super) fn open(
-    root: impl AsFd,
-    path: &Path,
-    flags: OFlags,
-    how: ResolveFlags,
-) -> Result<OwnedFd> {
-    for _try in 0..TRIES {
-        match openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), how) {
-            Err(Errno::AGAIN | Errno::INTR) => {}
-            opened => return opened,
-        }
-    }
-    Err(Errno::AGAIN)
 }
 
 /// Opens one of the container's own directories, such as `proc`, and creates the directory if it is missing. Fails

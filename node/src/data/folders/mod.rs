@@ -33,7 +33,7 @@ pub async fn run(core: Arc<Core>) {
     let work = async {
         let mut done = BTreeSet::new();
         loop {
-            let view = views.borrow_and_update().clone();
+            let view = views.newest();
             let is_complete = record_all(&core, &view, &mut done).await;
             drop(view);
             let pause = tokio::time::sleep(PAUSE);

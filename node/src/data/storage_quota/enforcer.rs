@@ -29,7 +29,7 @@ pub(crate) async fn run(worker: Arc<Worker>) {
     let (mut views, cancel) = (worker.consensus.cluster_views(), worker.tasks.token());
     let (mut watched, mut watchers) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        let records = views.borrow_and_update().namespaces.all().clone();
+        let records = views.newest().namespaces.all().clone();
         for (name, record) in &records {
             if record.spec.quota.storage.is_some() && watched.insert(name.clone()) {
                 watchers.push(watch(&worker, name.clone()));

@@ -40,7 +40,7 @@ pub(crate) async fn run(custody: Arc<Custody>) {
         loop {
             found.extend(
                 views
-                    .borrow_and_update()
+                    .newest()
                     .transfers
                     .values()
                     .filter(|it| it.occupies(custody.id))

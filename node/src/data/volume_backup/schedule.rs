@@ -68,7 +68,7 @@ async fn follow(custody: &Arc<Custody>) {
     let (mut views, mut busy) = (custody.consensus.views(), custody.backups.busy.subscribe());
     let (mut before, mut changed_at) = (Arc::<View>::default(), None);
     loop {
-        let (view, mut pause) = (views.borrow().clone(), TICK);
+        let (view, mut pause) = (views.peek(), TICK);
         for id in before.backups.keys().filter(|it| !view.backups.contains_key(*it)) {
             let dir = keys::dir(custody, *id);
             custody.work.run(move || swarm_runtime::remove_tree(&dir)).await.ok();

@@ -1,14 +1,11 @@
 //! The edits that make a copy equal to its original, and the checksums that find changed content.
 
 use std::fs::File;
-use std::io;
-use std::os::fd::AsFd;
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::rand::SystemRandom;
-use rustix::fs::{Dir, Mode, OFlags, fstat, openat};
 use serde::{Deserialize, Serialize};
-use swarm_images::files::Attributes;
+use swarm_file::tree::Xattrs;
 
 use crate::error::Error;
 
@@ -18,7 +15,6 @@ pub(crate) const PIECE_MAX: u32 = 64 << 10;
 
 /// The name of a directory's entry.
 pub(super) type Name = Vec<u8>;
-type Xattrs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// One step through the tree, depth first. A pass begins in the top directory, and ends by leaving it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -108,23 +104,4 @@ impl Hasher {
         let tag = self.0.seal_in_place_separate_tag(nonce, Aad::from(content), &mut []);
         tag.expect("a piece is short").as_ref().try_into().expect("a tag has 16 bytes")
     }
-}
-
-pub(super) fn open_directory(parent: impl AsFd, name: &[u8]) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(openat(parent, name, flags, Mode::empty())?.into())
-}
-
-/// The entries of a directory, sorted.
-pub(super) fn names(dir: &File) -> io::Result<Vec<Name>> {
-    let names = Dir::read_from(dir)?.map(|entry| Ok(entry?.file_name().to_bytes().to_vec()));
-    let mut names = names.collect::<io::Result<Vec<_>>>()?;
-    names.retain(|name| name != b"." && name != b"..");
-    names.sort_unstable();
-    Ok(names)
-}
-
-/// The extended attributes of an open file, without the labels of security modules.
-pub(super) fn xattrs(file: &File) -> io::Result<Xattrs> {
-    Ok(Attributes::of_volume(&fstat(file)?).with_xattrs(file)?.xattrs().to_vec())
 }

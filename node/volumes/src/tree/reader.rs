@@ -2,22 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{File, Metadata};
+use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, SeekFrom, openat, readlinkat, seek};
+use rustix::fs::CWD;
 use rustix::io::Errno;
-use swarm_images::files::DEPTH_MAX;
+use swarm_file::shown::plain;
+use swarm_file::tree::{Attributes, Entry, HardLinks, Step, Walk, extent, open_directory};
 
 use super::changes::{Changes, Pass, Stamp};
-use super::edit::{
-    Edit, Hasher, Meta, Name, PIECE_MAX, Piece, Sink, names, open_directory, xattrs,
-};
-use crate::error::{Error, plain};
+use super::edit::{Edit, Hasher, Meta, Name, PIECE_MAX, Piece, Sink};
+use crate::error::Error;
 
 /// The memory for the paths of files, and again for those of hard links. Each pass copies further files anew.
 pub(crate) const PATHS_MAX: usize = 256 << 20;
@@ -66,7 +64,7 @@ pub(crate) fn size(root: &Path, only: &[String]) -> Result<u64, Error> {
     let mut bytes = 0;
     walk(root, only, &mut |_path, found| {
         bytes += match found {
-            Found::Leaf(_file, about) => about.blocks() * 512,
+            Found::Leaf(entry) => entry.about.blocks() * 512,
             Found::Directory => 4096,
             Found::Link(_) | Found::End(_) => 0,
         };
@@ -80,7 +78,7 @@ enum Found<'a> {
     /// A directory after all its entries.
     End(&'a File),
     /// Anything else, opened only as a path.
-    Leaf(&'a File, &'a Metadata),
+    Leaf(&'a Entry),
     /// Another name of the file at this path.
     Link(&'a [u8]),
 }
@@ -89,62 +87,42 @@ type Visitor<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<(), Error> + 'a;
 
 /// Visits everything but sockets. Paths begin with `.`.
 fn walk(root: &Path, only: &[String], visit: &mut Visitor<'_>) -> Result<(), Error> {
-    let top = open_directory(CWD, root.as_os_str().as_bytes()).map_err(Error::io("open", root))?;
-    let mut entries = names(&top).map_err(Error::io("list", root))?;
-    entries.retain(|name| only.is_empty() || only.iter().any(|it| it.as_bytes() == name));
-    let mut open = vec![(top, b".".to_vec(), entries.into_iter())];
-    let mut links: BTreeMap<(u64, u64), Vec<u8>> = BTreeMap::new();
-    let mut used = 0;
-    while let Some((dir, parent, entries)) = open.last_mut() {
-        let Some(name) = entries.next() else {
-            // Other slots may change the top directory meanwhile, which the empty path expresses.
-            visit(
-                if parent == b"." && !only.is_empty() { &[] } else { &parent[..] },
-                Found::End(dir),
-            )?;
-            open.pop();
-            continue;
-        };
-        let path = [&parent[..], b"/", &name[..]].concat();
-        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = match openat(&*dir, &name[..], flags, Mode::empty()) {
-            Err(Errno::NOENT) => continue,
-            opened => File::from(opened.map_err(io::Error::from).map_err(unreadable(&path))?),
-        };
-        let about = file.metadata().map_err(unreadable(&path))?;
-        if about.is_dir() {
-            if open.len() > DEPTH_MAX {
-                let why = format!("directories are nested more than {DEPTH_MAX} levels deep");
-                return Err(Error::refused(as_path(&path), why));
+    let top = open_directory(CWD, root).map_err(Error::errno("open", root))?;
+    let (mut walk, mut links) = (Walk::default(), HardLinks::new(PATHS_MAX));
+    let names = walk.enter(top, ".".into()).map_err(Error::io("list", root))?;
+    names.retain(|name| only.is_empty() || only.iter().any(|it| name == it.as_str()));
+    while let Some(step) = walk.step().map_err(|(path, why)| Error::refused(&path, why))? {
+        let (found, shown) = match step {
+            Step::Entry(dir, name, path) => (Entry::find(dir, &name, path.clone()), path),
+            Step::End(dir, path) => {
+                // Other slots may change the top directory meanwhile, which the empty path expresses.
+                let path =
+                    Some(path.as_os_str().as_bytes()).filter(|it| *it != b"." || only.is_empty());
+                visit(path.unwrap_or_default(), Found::End(&dir))?;
+                continue;
             }
-            let (entries, dir) = match reopen(&file).and_then(|dir| Ok((names(&dir)?, dir))) {
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                listed => listed.map_err(unreadable(&path))?,
-            };
-            visit(&path, Found::Directory)?;
-            open.push((dir, path, entries.into_iter()));
-        } else if let Some(first) = links.get(&(about.dev(), about.ino())) {
-            visit(&path, Found::Link(first))?;
-        } else if !about.file_type().is_socket() {
-            visit(&path, Found::Leaf(&file, &about))?;
-            if about.nlink() > 1 {
-                used += path.len() + PATH_COST;
-                if used > PATHS_MAX {
-                    return Err(Error::refused(
-                        as_path(&path),
-                        "the volume has too many hard links",
-                    ));
-                }
-                links.insert((about.dev(), about.ino()), path);
-            }
+        };
+        let enter = |it: Entry| match it.about.is_dir() {
+            true => walk.enter(it.open()?, it.path.clone()).map(|_| it),
+            false => Ok(it),
+        };
+        let path = shown.as_os_str().as_bytes();
+        let entry = match found.and_then(enter) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            found => found.map_err(unreadable(path))?,
+        };
+        walk.check(0).map_err(|(path, why)| Error::refused(&path, why))?;
+        match links.first(&entry) {
+            Some(first) => visit(path, Found::Link(first.as_os_str().as_bytes()))?,
+            None if entry.about.is_dir() => visit(path, Found::Directory)?,
+            None if entry.about.file_type().is_socket() => {}
+            None => match links.note(&entry) {
+                true => visit(path, Found::Leaf(&entry))?,
+                false => return Err(Error::refused(&shown, "the volume has too many hard links")),
+            },
         }
     }
     Ok(())
-}
-
-/// Opens the very file that was inspected. Its name may lead to a device by now.
-fn reopen(file: &File) -> io::Result<File> {
-    File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 fn as_path(path: &[u8]) -> &Path {
@@ -171,13 +149,13 @@ impl Emitter<'_> {
     ) -> Result<Option<Known>, Error> {
         self.sink.check()?;
         let name: Name = path.rsplit(|it| *it == b'/').next().unwrap_or_default().to_vec();
-        let (file, about) = match found {
+        let (entry, about) = match found {
             Found::Directory => return self.emit(Edit::Enter(name)).map(|()| None),
             Found::End(dir) => return self.emit(Edit::Leave(self.meta(path, dir)?)).map(|()| None),
             Found::Link(first) => {
                 return self.emit(Edit::Link(name, first.to_vec())).map(|()| None);
             }
-            Found::Leaf(file, about) => (file, about),
+            Found::Leaf(entry) => (entry, &entry.about),
         };
         let size = about.len();
         if before.stamp.is_some_and(|it| it.matches(about)) {
@@ -185,7 +163,7 @@ impl Emitter<'_> {
         }
         let mut known = Known { stamp: self.changes.stamp(about), pieces: Vec::new() };
         if about.is_file() {
-            let file = reopen(file).map_err(unreadable(path))?;
+            let file = entry.open().map_err(unreadable(path))?;
             let is_new = before.pieces.is_empty();
             self.emit(Edit::Open { name, size, is_new })?;
             if !(is_new && self.sink.reflink(&file)) {
@@ -193,10 +171,8 @@ impl Emitter<'_> {
             }
             self.emit(Edit::Close(self.meta(path, &file)?))?;
         } else {
-            let target = about.is_symlink().then(|| readlinkat(file, "", Vec::new())).transpose();
-            let target =
-                target.map_err(io::Error::from).map_err(unreadable(path))?.unwrap_or_default();
-            self.emit(Edit::Special(name, self.meta(path, file)?, target.into_bytes()))?;
+            let target = entry.target().map_err(unreadable(path))?;
+            self.emit(Edit::Special(name, self.meta(path, &entry.handle)?, target))?;
         }
         Ok(Some(known))
     }
@@ -211,15 +187,13 @@ impl Emitter<'_> {
         if !path.is_empty() && self.changes.is_torn(&about) {
             return Err(Error::Torn { entry: plain(as_path(path)) });
         }
-        let xattrs = match (about.is_file() || about.is_dir()).then(|| xattrs(file)).transpose() {
+        let xattrs = match (about.is_file() || about.is_dir())
+            .then(|| Attributes::of_volume(file))
+            .transpose()
+        {
             // An attribute was just removed, so the next pass reads the others.
-            Err(error)
-                if self.changes.pass == Pass::Live
-                    && Errno::from_io_error(&error) == Some(Errno::NODATA) =>
-            {
-                None
-            }
-            read => read.map_err(unreadable(path))?,
+            Err(Errno::NODATA) if self.changes.pass == Pass::Live => None,
+            read => read.map_err(io::Error::from).map_err(unreadable(path))?,
         };
         Ok(Meta {
             mode: about.mode(),
@@ -241,7 +215,8 @@ impl Emitter<'_> {
         let (mut pieces, mut at, mut end) = (Vec::new(), 0, 0);
         while at < size {
             if at >= end {
-                let (start, stop) = extent(file, at).map_err(unreadable(path))?;
+                let (start, stop) =
+                    extent(file, at).map_err(io::Error::from).map_err(unreadable(path))?;
                 self.punch(before, at, start.min(size))?;
                 (at, end) = (start, stop.min(size));
                 continue;
@@ -276,15 +251,5 @@ impl Emitter<'_> {
             self.emit(Edit::Punch(start, u32::try_from(length).unwrap_or(PIECE_MAX)))?;
         }
         Ok(())
-    }
-}
-
-/// The start and the end of the first range with data from `at` on.
-fn extent(file: &File, at: u64) -> io::Result<(u64, u64)> {
-    let with_end = |start| Ok((start, seek(file, SeekFrom::Hole(start))?.max(start + 1)));
-    match seek(file, SeekFrom::Data(at)).and_then(with_end) {
-        Err(Errno::NXIO) => Ok((u64::MAX, u64::MAX)),
-        Err(Errno::INVAL | Errno::OPNOTSUPP) => Ok((at, u64::MAX)),
-        found => Ok(found?),
     }
 }

@@ -4,20 +4,19 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{FileExt as _, PermissionsExt as _, fchown, lchown};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{
-    self, AtFlags, FallocateFlags, FileType, Mode, OFlags, Timespec, Timestamps, XattrFlags,
-};
+use rustix::fs::{self, AtFlags, FallocateFlags, FileType, Mode, OFlags, XattrFlags};
 use rustix::io::Errno;
 use swarm_file::DiskReserve;
-use swarm_images::files::{Attributes, DEPTH_MAX};
+use swarm_file::tree::{
+    Attributes, DEPTH_MAX, create, is_name, link, names, open_directory, path_of,
+};
 use tokio::time::Instant;
 
-use super::edit::{Edit, Meta, Name, PIECE_MAX, Sink, names, open_directory, xattrs};
+use super::edit::{Edit, Meta, Name, PIECE_MAX, Sink};
 use crate::error::Error;
 
 const NO_FOLLOW: AtFlags = AtFlags::SYMLINK_NOFOLLOW;
@@ -70,6 +69,7 @@ impl Writer {
                 let (dir, named) = self.levels.pop().ok_or_else(mismatch)?;
                 names(&dir)?
                     .iter()
+                    .map(|it| it.as_bytes())
                     .filter(|it| !named.contains(*it))
                     .try_for_each(|it| remove(&dir, it))?;
                 set(&dir, &meta)
@@ -97,14 +97,22 @@ impl Writer {
             }
             Edit::Close(meta) => set(&self.file.take().ok_or_else(mismatch)?.0, &meta),
             Edit::Special(name, meta, target) => {
-                special(self.vacate(&name)?, &name, &meta, &target)
+                let (dir, name, kind) = (
+                    self.vacate(&name)?,
+                    OsStr::from_bytes(&name),
+                    FileType::from_raw_mode(meta.mode),
+                );
+                create(dir, name, kind.as_raw_mode(), &target, meta.device)?;
+                Ok(attributes(&meta)?.set_unopened(dir, name, kind)?)
             }
             Edit::Link(name, path) => {
-                let mut steps = path.split(|it| *it == b'/').map(checked);
-                let first = steps.next_back().ok_or_else(mismatch)??;
                 let top = self.levels.first().ok_or_else(mismatch)?.0.try_clone()?;
-                let parent = steps.skip(1).try_fold(top, |dir, step| open_directory(dir, step?))?;
-                Ok(fs::linkat(parent, first, self.vacate(&name)?, &name[..], AtFlags::empty())?)
+                Ok(link(
+                    top,
+                    Path::new(OsStr::from_bytes(&path)),
+                    self.vacate(&name)?,
+                    OsStr::from_bytes(&name),
+                )?)
             }
         }
     }
@@ -112,7 +120,7 @@ impl Writer {
     /// Records that the current directory has the entry `name`, and returns the directory.
     fn note(&mut self, name: &[u8]) -> io::Result<&File> {
         let (dir, named) = self.levels.last_mut().ok_or_else(mismatch)?;
-        named.insert(checked(name)?.to_vec());
+        named.insert(is_name(name).then(|| name.to_vec()).ok_or_else(mismatch)?);
         Ok(dir)
     }
 
@@ -153,62 +161,40 @@ fn mismatch() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "the copy does not match its original")
 }
 
-fn checked(name: &[u8]) -> io::Result<&[u8]> {
-    if matches!(name, b"" | b"." | b"..") || name.contains(&b'/') {
-        Err(mismatch())
-    } else {
-        Ok(name)
-    }
-}
-
 fn kind(dir: &File, name: &[u8]) -> Option<FileType> {
     fs::statat(dir, name, NO_FOLLOW).ok().map(|it| FileType::from_raw_mode(it.st_mode))
-}
-
-/// A short path of an entry, however deep its directory is.
-fn path_of(dir: &File, name: &[u8]) -> PathBuf {
-    Path::new(&format!("/proc/self/fd/{}/.", dir.as_raw_fd())).join(OsStr::from_bytes(name))
 }
 
 fn remove(dir: &File, name: &[u8]) -> io::Result<()> {
     match fs::unlinkat(dir, name, AtFlags::empty()) {
         Err(Errno::NOENT) => Ok(()),
-        Err(Errno::ISDIR) => std::fs::remove_dir_all(path_of(dir, name)),
+        Err(Errno::ISDIR) => std::fs::remove_dir_all(path_of(dir).join(OsStr::from_bytes(name))),
         removed => Ok(removed?),
     }
-}
-
-fn times(meta: &Meta) -> Timestamps {
-    let nanoseconds = i32::try_from(meta.modified.1).unwrap_or_default();
-    let time = Timespec { tv_sec: meta.modified.0, tv_nsec: nanoseconds.into() };
-    Timestamps { last_access: time, last_modification: time }
 }
 
 /// The owner comes first, because its change clears capabilities and the set-user-ID bit.
 fn set(file: &File, meta: &Meta) -> io::Result<()> {
     fchown(file, Some(meta.owner.0), Some(meta.owner.1))?;
-    let had = xattrs(file)?;
+    let had = Attributes::of_volume(file)?;
     for (name, _value) in had.iter().filter(|it| !meta.xattrs.contains(it)) {
         fs::fremovexattr(file, &name[..])?;
     }
-    // Another node must not choose the labels of security modules.
-    let wanted = Attributes::of_backup(meta.mode, meta.owner, meta.xattrs.clone())
-        .map_err(io::Error::other)?;
+    let wanted = attributes(meta)?;
     for (name, value) in wanted.xattrs().iter().filter(|it| !had.contains(it)) {
         fs::fsetxattr(file, &name[..], value, XattrFlags::empty())?;
     }
     file.set_permissions(Permissions::from_mode(meta.mode & 0o7777))?;
-    Ok(fs::futimens(file, &times(meta))?)
+    Ok(fs::futimens(file, &wanted.times())?)
 }
 
-fn special(dir: &File, name: &[u8], meta: &Meta, target: &[u8]) -> io::Result<()> {
-    let kind = FileType::from_raw_mode(meta.mode);
-    if kind == FileType::Symlink {
-        fs::symlinkat(target, dir, name)?;
-    } else {
-        fs::mknodat(dir, name, kind, Mode::empty(), meta.device)?;
-        fs::chmodat(dir, name, Mode::from_raw_mode(meta.mode), AtFlags::empty())?;
-    }
-    lchown(path_of(dir, name), Some(meta.owner.0), Some(meta.owner.1))?;
-    Ok(fs::utimensat(dir, name, &times(meta), NO_FOLLOW)?)
+/// Another node must not choose the labels of security modules.
+fn attributes(meta: &Meta) -> io::Result<Attributes> {
+    let all = Attributes::new(
+        meta.mode,
+        (meta.owner.0.into(), meta.owner.1.into()),
+        meta.xattrs.clone(),
+        true,
+    );
+    Ok(all.map_err(io::Error::other)?.at(meta.modified.0, meta.modified.1))
 }

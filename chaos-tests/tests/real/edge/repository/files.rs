@@ -2,12 +2,16 @@
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, renameat_with, setxattr};
 use swarm_chaos::real::Disk;
+use swarm_model::id::ObjectId;
+use swarm_model::units::Timestamp;
 use swarm_repository::{Control, Repository};
 use swarm_testing::needs::LONG;
+use swarm_volumes::{Freezer, SnapshotKind, Volumes};
 
 use super::rig::{PASSWORD, Rig, listing, refused, same};
 
@@ -52,6 +56,54 @@ fn each_kind_of_file_survives_and_only_changes_are_sent() -> Result<()> {
     rig.sh("(echo shifted; cat old/random) >source/random")?;
     rig.backup(3)?;
     ensure!(rig.control.sent() - before < 2 << 20);
+    Ok(())
+}
+
+struct Idle;
+
+impl Freezer for Idle {
+    fn freeze(&mut self) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn thaw(&mut self) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+#[test]
+fn links_holes_owners_and_attributes_survive_each_way_of_copying() -> Result<()> {
+    let (rig, id) = (furnished()?, ObjectId::from_raw(1));
+    // Archives have whole seconds, and our reader does not restore the times of directories.
+    let listed = |name: &str| {
+        rig.sh(&format!("find {name} -type d -exec touch -d @1 {{}} +"))?;
+        listing(&rig.path(name))
+    };
+    rig.sh("mkdir node backup snapshot ours gnu; find source -exec touch -h -d @-7 {} +")?;
+    let (expected, volumes) = (listed("source")?, Volumes::new(&rig.path("node")));
+    rig.repository.restore(&rig.backup(1)?, "", &rig.path("backup"), 0.into())?;
+    rig.sh("tar -C source -cSf gnu.tar --format=pax --xattrs --xattrs-include='*' .")?;
+    volumes.import(volumes.unused(id), "v", fs::File::open(rig.path("gnu.tar"))?)?;
+    volumes.snapshot(
+        &[id],
+        "s",
+        SnapshotKind::Manual,
+        Timestamp::default(),
+        Duration::from_secs(600),
+        &mut Idle,
+    )?;
+    volumes.copy_snapshot(id, "s", &[], &rig.path("snapshot"), None)?;
+    volumes.export(id, "v", fs::File::create(rig.path("ours.tar"))?)?;
+    swarm_images::files::unpack_volume(
+        fs::File::open(rig.path("ours.tar"))?,
+        &rig.path("ours"),
+        0.into(),
+    )?;
+    rig.sh("tar -C gnu -xpf ours.tar --xattrs --xattrs-include='*'")?;
+    for copy in ["backup", "snapshot", "ours", "gnu"] {
+        same(&listed(copy)?, &expected).context(copy)?;
+        ensure!(rig.kib(&format!("{copy}/holes"))? < 100, "{copy} has no holes");
+    }
     Ok(())
 }
 

@@ -36,6 +36,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::{Bytes, MilliCpu, Timestamp};
 use swarm_model::view::View;
 use swarm_native::types::TokenRequest;
+use swarm_net::views::Views;
 use swarm_runtime::logs::{LogLine, LogQuery, LogStream};
 use swarm_state::codec::{COMMAND_BYTES_MAX, CodecError, encode_command};
 use swarm_state::feed::{Feed, Gone};
@@ -367,8 +368,8 @@ impl Replica for Fake {
         self.views.borrow().clone()
     }
 
-    fn views(&self) -> watch::Receiver<Arc<View>> {
-        self.views.subscribe()
+    fn views(&self) -> Views {
+        self.views.subscribe().into()
     }
 
     fn consensus(&self) -> Consensus {

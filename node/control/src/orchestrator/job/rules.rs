@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarm_model::backoff::doubled;
 use swarm_model::container_status::{ContainerPhase, ContainerStatus, WaitReason};
 use swarm_model::job::{Run, RunPhase};
 use swarm_model::pod::ContainerRole;
@@ -23,7 +24,7 @@ const DELAY_MAX: Duration = Duration::from_secs(360);
 /// The attempt that follows the failed task `last`.
 pub(super) fn retry(last: &Task) -> Seed {
     let RestartRecord { streak, attempts, .. } = last.restart;
-    let delay = DELAY_FIRST.saturating_mul(1 << streak.min(16)).min(DELAY_MAX);
+    let delay = doubled((DELAY_FIRST, DELAY_MAX), streak);
     let record = RestartRecord {
         streak: streak.saturating_add(1),
         attempts: attempts.saturating_add(1),

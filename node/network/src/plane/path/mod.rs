@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 pub(super) use self::fallback::Way;
 use self::fallback::{Activity, Fallback};
-use self::silence::Silence;
+pub(super) use self::silence::Silence;
 pub(super) use self::sizes::LEAST;
 use self::sizes::Sizes;
 

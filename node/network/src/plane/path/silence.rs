@@ -4,6 +4,8 @@
 
 use std::time::{Duration, Instant};
 
+use swarm_model::backoff::doubled;
+
 /// How long a node may need for its answer, in addition to the round trip.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
 /// A node counts as silent once it has not answered for this time and at least `PROBES` probes were sent.
@@ -15,7 +17,7 @@ const METERED_PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// Whether another node answers.
 #[derive(Debug, Default)]
-pub(super) struct Silence {
+pub(in crate::plane) struct Silence {
     /// The time at which the first unanswered packet was sent.
     since: Option<Instant>,
     asked: u32,
@@ -24,48 +26,48 @@ pub(super) struct Silence {
 }
 
 impl Silence {
-    pub(super) fn is_silent(&self) -> bool {
+    pub(in crate::plane) fn is_silent(&self) -> bool {
         self.is_silent
     }
 
     /// The number of probes that were sent since the node's last frame.
-    pub(super) fn asked(&self) -> u32 {
+    pub(in crate::plane) fn asked(&self) -> u32 {
         self.asked
     }
 
     /// The time of the next probe.
-    pub(super) fn next(&self) -> Option<Instant> {
+    pub(in crate::plane) fn next(&self) -> Option<Instant> {
         self.next
     }
 
     /// The time of the next probe to a silent node on a metered path. The pauses grow with the silence.
-    pub(super) fn next_if_metered(&self) -> Option<Instant> {
+    pub(in crate::plane) fn next_if_metered(&self) -> Option<Instant> {
         let (since, next) =
             self.since.zip(self.next).filter(|_| self.is_silent && self.asked > PROBES)?;
         Some(next + (next.saturating_duration_since(since) / 4).min(METERED_PAUSE_MAX))
     }
 
     /// Records that a frame has arrived from the node.
-    pub(super) fn end(&mut self) {
+    pub(in crate::plane) fn end(&mut self) {
         *self = Self::default();
     }
 
     /// Probes a silent node again at once.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(in crate::plane) fn hurry(&mut self, now: Instant) {
         if self.is_silent {
             (self.asked, self.next) = (PROBES, Some(now));
         }
     }
 
     /// Records that a frame was sent to the node, and that nothing has arrived from the node since.
-    pub(super) fn wait(&mut self, now: Instant, round_trip: Duration) {
+    pub(in crate::plane) fn wait(&mut self, now: Instant, round_trip: Duration) {
         if self.since.is_none() {
             (self.since, self.next) = (Some(now), Some(now + ANSWER_TIMEOUT + round_trip));
         }
     }
 
     /// Whether a probe is due. A due probe is recorded as sent.
-    pub(super) fn asks(&mut self, now: Instant, round_trip: Duration) -> bool {
+    pub(in crate::plane) fn asks(&mut self, now: Instant, round_trip: Duration) -> bool {
         let Some((since, next)) = self.since.zip(self.next) else { return false };
         if now < next {
             return false;
@@ -74,8 +76,8 @@ impl Silence {
             self.is_silent = true;
         }
         self.asked = self.asked.saturating_add(1);
-        let doublings = self.asked.saturating_sub(PROBES).min(6);
-        self.next = Some(now + ((ANSWER_TIMEOUT + round_trip) * (1 << doublings)).min(PAUSE_MAX));
+        let doublings = self.asked.saturating_sub(PROBES);
+        self.next = Some(now + doubled((ANSWER_TIMEOUT + round_trip, PAUSE_MAX), doublings));
         true
     }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 
 use super::faults::{Fault, Faults, Flight, Random};
+use super::keys::{credentials, identity};
 use super::node::{Node, Output};
 use crate::control::PeerStatus;
 use crate::frames::Joined;
@@ -18,8 +19,7 @@ use crate::time::{SIMULATED, now};
 use crate::topology::{LocalTask, Topology};
 
 pub(super) const NODES: usize = 3;
-/// The age at which a daemon replaces a key.
-const KEY_LIFETIME_S: u64 = 3600;
+
 const ICMP: u8 = 1;
 const UDP: u8 = 17;
 
@@ -61,18 +61,33 @@ pub(super) struct Cluster {
     /// The nodes' addresses according to the cluster state.
     announced: Vec<SocketAddr>,
     removed: Option<usize>,
+    /// The number of members. Only the first [`NODES`] run, and have a container.
+    members: usize,
 }
 
 impl Cluster {
     pub(super) fn new(seed: u64) -> Self {
+        Self::among(seed, NODES)
+    }
+
+    pub(super) fn among(seed: u64, members: usize) -> Self {
         println!("seed {seed}");
         SIMULATED.set(Some(now()));
         let announced: Vec<_> =
             (1..).take(NODES).map(|it| SocketAddr::from(([192, 0, 2, it], 1))).collect();
         let nodes = announced.iter().copied().map(Node::new).collect();
         let (sent, frames, faults, flights, removed) = Default::default();
-        let mut cluster =
-            Self { nodes, random: Random(seed), sent, frames, faults, flights, announced, removed };
+        let mut cluster = Self {
+            nodes,
+            random: Random(seed),
+            sent,
+            frames,
+            faults,
+            flights,
+            announced,
+            removed,
+            members,
+        };
         cluster.heal();
         cluster
     }
@@ -88,7 +103,7 @@ impl Cluster {
         let it = &mut self.nodes[node];
         match fault {
             Fault::NewAddress => it.address.set_port(it.address.port() + 1),
-            Fault::DaemonDown => it.agreed.clear(),
+
             Fault::Restart => {
                 *it = Node::new(it.address);
                 self.set_topology(node);
@@ -122,27 +137,28 @@ impl Cluster {
         }
         let others = (0..NODES).filter(|it| *it != node && Some(*it) != self.removed);
         let addresses = BTreeMap::from([(ObjectId::from_raw(1), container(node))]);
+        let idle = (NODES..self.members)
+            .map(|it| (id(it), ([198, 51, 100, 1], u16::try_from(it).unwrap()).into()));
+        self.nodes[node].peers.identify(Some(credentials(node, 1, node)));
         self.nodes[node].peers.set(&Topology {
             tasks: BTreeMap::from([(
                 TaskId::from_raw(1),
                 LocalTask { addresses, ..LocalTask::default() },
             )]),
             remote: others.clone().map(|it| (container(it), id(it))).collect(),
-            peers: others.map(|it| (id(it), self.announced[it])).collect(),
+            peers: others.map(|it| (id(it), self.announced[it])).chain(idle).collect(),
+            identities: (0..self.members).map(|it| (id(it), identity(it))).collect(),
             ..Topology::default()
         });
         self.nodes[node].paths.check();
     }
 
-    /// Does what the daemon of `from` does if its key for `to` is missing or old.
-    fn exchange_keys(&mut self, from: usize, to: usize) {
+    /// Does what the daemon of `from` does if its data plane asks for a key for `to`.
+    fn exchange_keys(&self, from: usize, to: usize) {
         let has = |fault| self.faults.has(fault, &[from, to]);
-        let is_fresh = self.status(from, to).key_age_s.is_some_and(|age| age < KEY_LIFETIME_S);
+
         let (caller, callee) = (&self.nodes[from], &self.nodes[to]);
-        if is_fresh && caller.agreed.contains(&to)
-            || has(Fault::DaemonDown)
-            || has(Fault::Partition)
-        {
+        if !self.status(from, to).wants_key || has(Fault::DaemonDown) || has(Fault::Partition) {
             return;
         }
         let answer =
@@ -152,7 +168,6 @@ impl Cluster {
         {
             caller.peers.accept(id(to), &answer).unwrap();
             caller.paths.check();
-            self.nodes[from].agreed.insert(to);
         }
     }
 
@@ -171,7 +186,7 @@ impl Cluster {
         &self.sent[first..]
     }
 
-    fn send(&mut self, from: usize, to: usize, is_large: bool) {
+    pub(super) fn send(&mut self, from: usize, to: usize, is_large: bool) {
         let (index, length) =
             (self.sent.len(), if is_large { u16::try_from(MTU).unwrap() } else { 100 });
         let mut packet = vec![index.to_le_bytes()[0]; length.into()];
@@ -185,7 +200,7 @@ impl Cluster {
         self.sent.push(Sent { from, to, is_large, is_delivered: false, packet });
     }
 
-    fn run_until(&mut self, end: Instant) {
+    pub(super) fn run_until(&mut self, end: Instant) {
         loop {
             (0..NODES).for_each(|node| self.step(node));
             let arrival = self.flights.first_key_value().map(|((at, _), _)| *at);

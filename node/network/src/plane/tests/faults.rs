@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::frames::Greeting;
 use crate::plane::path::Way;
 
 /// The largest frame on a link with an MTU of 1,500.
@@ -112,7 +113,12 @@ impl Faults {
                 has(Fault::DaemonDown) || size + QUIC > most.min(MESH_MAX),
             ),
         };
-        if is_blocked || has(Fault::Partition) || has(Fault::Loss) && random.happens(30) {
+        let is_answer = Greeting::read(&flight.frame).is_some_and(|it| it.answers().is_some());
+        if is_blocked
+            || is_answer && has(Fault::NoKeyExchange)
+            || has(Fault::Partition)
+            || has(Fault::Loss) && random.happens(30)
+        {
             return Vec::new();
         }
         if has(Fault::Corruption) && random.happens(20) {

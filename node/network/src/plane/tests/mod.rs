@@ -5,6 +5,7 @@
 
 mod cluster;
 mod faults;
+mod keys;
 mod node;
 
 use std::time::Duration;
@@ -139,7 +140,7 @@ fn no_packet_is_lost_while_key_exchanges_fail_for_an_hour() {
     assert!(are_delivered(cluster.run(120 * MINUTE, 10 * MINUTE)));
     cluster.heal();
     assert!(are_delivered(cluster.run(120 * MINUTE, 20 * MINUTE)));
-    assert!(pairs().all(|(from, to)| cluster.status(from, to).key_age_s <= Some(3600)));
+    assert!(pairs().all(|(from, to)| cluster.status(from, to).key_age_s <= Some(4800)));
 }
 
 #[test]

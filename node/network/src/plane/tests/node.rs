@@ -1,7 +1,7 @@
 //! One simulated node: a real forwarder, whose outputs are collected instead of sent.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -62,16 +62,14 @@ pub(super) struct Node {
     /// When the paths are checked next.
     pub(super) next_check: Option<Instant>,
     wakeups: u64,
-    /// The nodes with which the present daemon has agreed on keys.
-    pub(super) agreed: BTreeSet<usize>,
 }
 
 impl Node {
     pub(super) fn new(address: SocketAddr) -> Self {
         let (peers, paths) = (Arc::new(Peers::new().unwrap()), Arc::new(Paths::default()));
         let forwarder = Forwarder::new(Outputs::default(), peers.clone(), paths.clone());
-        let (next_check, wakeups, agreed) = Default::default();
-        Self { address, peers, paths, forwarder, next_check, wakeups, agreed }
+        let (next_check, wakeups) = Default::default();
+        Self { address, peers, paths, forwarder, next_check, wakeups }
     }
 
     /// Stands in for the thread that checks the paths: runs a round if the thread was woken, or its time has come.

@@ -84,7 +84,7 @@ fn a_bad_entry_is_refused_by_name_and_nothing_after_it_is_written() {
         (EntryType::Char, "evil", "", "a device"),
         (EntryType::Block, "evil", "", "a device"),
         (EntryType::Fifo, "evil", "", "a named pipe"),
-        (EntryType::GNUSparse, "evil", "", "not known"),
+        (EntryType::GNUSparse, "evil", "", "sparse file"),
     ] {
         let (home, root) = dir();
         let inner = home.path().join("inner");

@@ -4,11 +4,11 @@
 //! The supervisor is the parent of all sidecars: it starts them and waits for them.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use rustix::process::{Pid, Signal, WaitStatus, getpid, kill_process};
+use swarm_model::backoff::doubled;
 use swarm_model::restart::{DELAY_FIRST, DELAY_MAX, HEALTHY_AFTER};
 
 use crate::cgroup::{Group, Part};
@@ -103,7 +103,7 @@ impl Sidecar {
 fn pause(streak: u32) -> Duration {
     match streak {
         0 => Duration::ZERO,
-        streak => DELAY_FIRST.saturating_mul(1 << (streak - 1).min(16)).min(DELAY_MAX),
+        streak => doubled((DELAY_FIRST, DELAY_MAX), streak - 1),
     }
 }
 

@@ -3,14 +3,16 @@
 //! GNU tar has four formats for this list, and this module reads two. The first is the default format, which
 //! stores the list in the header. The second is PAX version 1.0, which other programs also write.
 
+use std::fs::File;
 use std::io::{self, Read};
 
 use tar::{GnuExtSparseHeader, GnuSparseHeader, Header};
 
-use super::tar::{BLOCK, number, wrong};
+use super::read::{BLOCK, number, wrong};
+use crate::tree::extent;
 
 /// Maximum number of parts of one file.
-pub const EXTENTS_MAX: usize = 100_000;
+const EXTENTS_MAX: usize = 100_000;
 /// Maximum length of a number with its line feed.
 const LINE_MAX: usize = 21;
 
@@ -32,6 +34,18 @@ impl Extents {
             end = next.ok_or_else(|| wrong("it has a sparse file with overlapping extents"))?;
         }
         Ok(Self { size, parts })
+    }
+
+    /// The parts of an open file of this size; `None` if they are unknown, or too many.
+    pub fn of(file: &File, size: u64) -> Option<Self> {
+        let (mut parts, mut at) = (Vec::new(), 0);
+        while at < size && parts.len() < EXTENTS_MAX {
+            // A hole at the end gives an empty part there, as other programs expect.
+            let (start, end) = extent(file, at).ok()?;
+            at = end.min(size);
+            parts.push((start.min(size), at - start.min(size)));
+        }
+        (at == size).then_some(Self { size, parts })
     }
 
     /// The total length of all parts.

@@ -18,32 +18,32 @@ const XATTR: &[u8] = b"SCHILY.xattr.";
 
 /// The data about a member from its header and extensions.
 #[derive(Debug, Clone)]
-pub(crate) struct Member {
+pub struct Member {
     /// Its name, as the archive has it.
-    pub(crate) path: Vec<u8>,
+    pub path: Vec<u8>,
     /// The target of a link.
-    pub(crate) link: Vec<u8>,
+    pub link: Vec<u8>,
     /// Its type: file, directory, link and so on.
-    pub(crate) kind: EntryType,
+    pub kind: EntryType,
     /// Length of its content in the archive.
-    pub(crate) size: u64,
-    /// Permission bits.
-    pub(crate) mode: u32,
+    pub size: u64,
+    /// Permission bits; `None` if the field is blank.
+    pub mode: Option<u32>,
     /// Owner.
-    pub(crate) uid: u64,
+    pub uid: u64,
     /// Group.
-    pub(crate) gid: u64,
+    pub gid: u64,
     /// The modification time, in seconds since 1970.
-    pub(crate) mtime: i64,
+    pub mtime: i64,
     /// Major and minor number of a device.
-    pub(crate) device: (u32, u32),
+    pub device: (u32, u32),
     /// Extended attributes: names and values.
-    pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether this is a sparse file, whose holes are omitted from the content.
-    pub(crate) is_sparse: bool,
+    pub is_sparse: bool,
     /// The parts of a sparse file that contain data. `None` for other files, or if the list of parts has an
     /// unsupported format.
-    pub(crate) extents: Option<Extents>,
+    pub extents: Option<Extents>,
 }
 
 /// The extensions before a header.
@@ -65,7 +65,7 @@ struct Extensions {
 
 /// Iterates over the members of an archive, and also acts as a reader for the current member's content.
 #[derive(Debug)]
-pub(crate) struct Members<R> {
+pub struct Members<R> {
     input: R,
     /// Number of content bytes that were not read yet.
     left: u64,
@@ -73,6 +73,7 @@ pub(crate) struct Members<R> {
     padding: u64,
     /// Whether the input may end within the padding.
     is_verified: bool,
+    has_end: bool,
 }
 
 pub(super) fn wrong(why: &str) -> io::Error {
@@ -97,17 +98,22 @@ impl<R: Read> Read for Members<R> {
 
 impl<R: Read> Members<R> {
     /// The members of a stream that is not compressed.
-    pub(crate) fn new(input: R) -> Self {
-        Self { input, left: 0, padding: 0, is_verified: false }
+    pub fn new(input: R) -> Self {
+        Self { input, left: 0, padding: 0, is_verified: false, has_end: false }
     }
 
     /// The members of a layer, whose digest shows that it is complete. Some builders omit the last padding.
-    pub(crate) fn of_layer(input: R) -> Self {
+    pub fn of_layer(input: R) -> Self {
         Self { is_verified: true, ..Self::new(input) }
     }
 
+    /// Whether the mark at the end of the archive was read.
+    pub fn has_end(&self) -> bool {
+        self.has_end
+    }
+
     /// The input after the last member.
-    pub(crate) fn into_inner(self) -> R {
+    pub fn into_inner(self) -> R {
         self.input
     }
 
@@ -115,7 +121,7 @@ impl<R: Read> Members<R> {
     ///
     /// # Errors
     /// When the archive is damaged, or cannot be read.
-    pub(crate) fn next(&mut self) -> io::Result<Option<Member>> {
+    pub fn advance(&mut self) -> io::Result<Option<Member>> {
         let mut extensions = Extensions::default();
         let mut room = EXTENSIONS_MAX;
         loop {
@@ -155,6 +161,7 @@ impl<R: Read> Members<R> {
             }
         }
         if block.iter().all(|byte| *byte == 0) {
+            self.has_end = true;
             return Ok(None);
         }
         // The checksum is computed as if the checksum field contained spaces.
@@ -212,7 +219,9 @@ impl<R: Read> Members<R> {
             link: more.link.unwrap_or_else(link),
             kind,
             size: self.left,
-            mode: u32::try_from(field(&old.mode, "mode")? & 0o7777).unwrap_or_default(),
+            mode: u32::try_from(field(&old.mode, "mode")? & 0o7777)
+                .ok()
+                .filter(|_| old.mode.iter().any(|it| *it > b' ')),
             uid: or_field(more.uid, &old.uid, "owner")?,
             gid: or_field(more.gid, &old.gid, "group")?,
             mtime: more.mtime.or_else(|| numeric(&old.mtime)).unwrap_or_default(),

@@ -1,7 +1,8 @@
 //! Owner, mode, time and extended attributes of a file. The attributes are set in a fixed order. The owner comes
 //! first, because changing the owner clears set-user-ID bits and capabilities.
 
-use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
+use std::ffi::OsStr;
+use std::os::fd::AsFd;
 
 use rustix::fs::{
     AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags, chmod,
@@ -10,30 +11,13 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::tar::Member;
+use super::confined::path_of;
 
 /// The kernel's size limit for the list of attribute names, and for one value.
 const XATTR_MAX: usize = 64 << 10;
 
-/// The attribute with the checksum of a file's content. overlayfs hides the attribute from containers, and does
-/// not copy the attribute to a container's writable layer.
-const SUM: &[u8] = b"trusted.overlay.swarm";
-
-/// Stores the CRC-32C of the file's content. If the file system cannot store the attribute, the file gets no
-/// checksum.
-pub(crate) fn set_sum(file: impl AsFd, sum: u32) {
-    if let Err(error) = fsetxattr(file, SUM, &sum.to_le_bytes(), XattrFlags::empty()) {
-        tracing::trace!(%error, "cannot store the checksum of a file");
-    }
-}
-
-/// The stored CRC-32C of the file's content. Layers that were unpacked before version 0.4 get their checksums
-/// during their first scrub, which is a check for damaged files.
-pub(crate) fn sum(file: impl AsFd) -> Option<u32> {
-    let mut stored = [0; 4];
-    let length = fgetxattr(file, SUM, &mut stored[..]).ok()?;
-    (length == stored.len()).then(|| u32::from_le_bytes(stored))
-}
+/// Extended attributes: names and values.
+pub type Xattrs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The metadata of a file.
 #[derive(Debug, Clone)]
@@ -46,7 +30,8 @@ pub struct Attributes {
     pub gid: u32,
     /// The modification time, in seconds since 1970.
     pub mtime: i64,
-    xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+    nanoseconds: i32,
+    xattrs: Xattrs,
     /// Whether the file is in a volume, which keeps more extended attributes than a layer.
     is_of_volume: bool,
 }
@@ -85,51 +70,59 @@ fn id(id: u64) -> Result<u32, &'static str> {
 
 impl Attributes {
     /// The attributes of a directory that the archive does not describe.
-    pub(crate) fn usual() -> Self {
-        Self { mode: 0o755, uid: 0, gid: 0, mtime: 0, xattrs: Vec::new(), is_of_volume: false }
+    pub fn usual() -> Self {
+        Self {
+            mode: 0o755,
+            uid: 0,
+            gid: 0,
+            mtime: 0,
+            nanoseconds: 0,
+            xattrs: Vec::new(),
+            is_of_volume: false,
+        }
     }
 
-    /// The attributes of a file in an archive.
+    /// The attributes of a file from an archive or another node, without its time.
     ///
     /// # Errors
     /// When its owner or group is not a valid number; the error is a message for the user.
-    pub(crate) fn of_member(member: &mut Member, is_of_volume: bool) -> Result<Self, &'static str> {
-        let mut xattrs = std::mem::take(&mut member.xattrs);
+    pub fn new(
+        mode: u32,
+        (uid, gid): (u64, u64),
+        mut xattrs: Xattrs,
+        is_of_volume: bool,
+    ) -> Result<Self, &'static str> {
         xattrs.retain(|(name, _value)| if is_of_volume { is_data(name) } else { is_taken(name) });
-        let (uid, gid) = (id(member.uid)?, id(member.gid)?);
-        Ok(Self { mode: member.mode, uid, gid, mtime: member.mtime, xattrs, is_of_volume })
+        Ok(Self {
+            mode: mode & 0o7777,
+            uid: id(uid)?,
+            gid: id(gid)?,
+            xattrs,
+            is_of_volume,
+            ..Self::usual()
+        })
+    }
+
+    /// Sets the modification time.
+    #[must_use]
+    pub fn at(self, mtime: i64, nanoseconds: i64) -> Self {
+        Self {
+            mtime,
+            nanoseconds: (nanoseconds.rem_euclid(1_000_000_000)).try_into().unwrap_or(0),
+            ..self
+        }
     }
 
     /// The attributes of a file on the disk, without its extended attributes.
     pub fn of_stat(stat: &Stat) -> Self {
         let mode = stat.st_mode & 0o7777;
         let (uid, gid, mtime) = (stat.st_uid, stat.st_gid, stat.st_mtime);
-        Self { mode, uid, gid, mtime, xattrs: Vec::new(), is_of_volume: false }
+        Self { mode, uid, gid, mtime, ..Self::usual() }
     }
 
-    /// Like [`Attributes::of_stat`], for a file in a volume.
-    pub fn of_volume(stat: &Stat) -> Self {
-        Self { is_of_volume: true, ..Self::of_stat(stat) }
-    }
-
-    /// The attributes of a file in the backup of a volume, without its time.
-    ///
-    /// # Errors
-    /// When its owner or group is not a valid number; the error is a message for the user.
-    pub fn of_backup(
-        mode: u32,
-        (uid, gid): (u32, u32),
-        mut xattrs: Vec<(Vec<u8>, Vec<u8>)>,
-    ) -> Result<Self, &'static str> {
-        xattrs.retain(|(name, _value)| is_data(name));
-        Ok(Self {
-            mode,
-            uid: id(uid.into())?,
-            gid: id(gid.into())?,
-            xattrs,
-            is_of_volume: true,
-            ..Self::usual()
-        })
+    /// The extended attributes of an open file in a volume, without the labels of security modules.
+    pub fn of_volume(file: impl AsFd) -> Result<Xattrs, Errno> {
+        Ok(Self { is_of_volume: true, ..Self::usual() }.with_xattrs(file)?.xattrs)
     }
 
     /// The extended attributes that belong to a file.
@@ -138,7 +131,7 @@ impl Attributes {
     }
 
     /// Whether the file gives capabilities to the process that executes it.
-    pub(crate) fn has_capabilities(&self) -> bool {
+    pub fn has_capabilities(&self) -> bool {
         self.xattrs.iter().any(|(name, _value)| name == b"security.capability")
     }
 
@@ -162,8 +155,9 @@ impl Attributes {
         Ok(self)
     }
 
-    fn times(&self) -> Timestamps {
-        let time = Timespec { tv_sec: self.mtime, tv_nsec: 0 };
+    /// The times to set.
+    pub fn times(&self) -> Timestamps {
+        let time = Timespec { tv_sec: self.mtime, tv_nsec: self.nanoseconds.into() };
         Timestamps { last_access: time, last_modification: time }
     }
 
@@ -191,48 +185,34 @@ impl Attributes {
         futimens(&file, &self.times())
     }
 
-    /// Sets the owner and time of a symbolic link, which has no other attributes.
-    ///
-    /// # Errors
-    /// The same as for [`Attributes::set`].
-    pub fn set_link(&self, dir: impl AsFd + Copy, name: &std::ffi::OsStr) -> Result<(), Errno> {
-        self.set_unopened(dir, name, &[FileType::Symlink]).map(drop)
-    }
-
-    /// Sets the owner and time of a new entry. A task that reaches `dir` may have put another file in its place.
-    fn set_unopened(
+    /// Sets the owner, mode and time of a new link, device or pipe, without opening it. A task that reaches `dir`
+    /// may have put another file in its place.
+    pub fn set_unopened(
         &self,
         dir: impl AsFd + Copy,
-        name: &std::ffi::OsStr,
-        kinds: &[FileType],
-    ) -> Result<OwnedFd, Errno> {
+        name: &OsStr,
+        kind: FileType,
+    ) -> Result<(), Errno> {
         let entry =
             openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
         let stat = fstat(&entry)?;
-        if !kinds.contains(&FileType::from_raw_mode(stat.st_mode)) || stat.st_nlink > 1 {
+        if FileType::from_raw_mode(stat.st_mode) != kind || stat.st_nlink > 1 {
             return Err(Errno::EXIST);
         }
         let (uid, gid) = self.owner();
         chownat(&entry, "", uid, gid, AtFlags::EMPTY_PATH)?;
         utimensat(dir, name, &self.times(), AtFlags::SYMLINK_NOFOLLOW)?;
-        Ok(entry)
-    }
-
-    /// Sets the owner, mode and time of a device or a pipe, without opening it.
-    ///
-    /// # Errors
-    /// The same as for [`Attributes::set`].
-    pub fn set_node(&self, dir: impl AsFd + Copy, name: &std::ffi::OsStr) -> Result<(), Errno> {
-        let kinds =
-            [FileType::Fifo, FileType::Socket, FileType::CharacterDevice, FileType::BlockDevice];
-        let entry = self.set_unopened(dir, name, &kinds)?;
-        chmod(format!("/proc/self/fd/{}", entry.as_raw_fd()), Mode::from_raw_mode(self.mode))
+        if kind == FileType::Symlink {
+            Ok(())
+        } else {
+            chmod(path_of(&entry), Mode::from_raw_mode(self.mode))
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::OsStr;
+
     use std::fs;
     use std::os::unix::fs::{MetadataExt as _, symlink};
 
@@ -252,11 +232,11 @@ mod tests {
         fs::hard_link(path("old"), path("hard")).unwrap();
         symlink("old", path("soft")).unwrap();
 
-        let owner = (about("new").uid(), about("new").gid());
-        let attributes = Attributes::of_backup(0o707, owner, Vec::new()).unwrap();
+        let owner = (about("new").uid().into(), about("new").gid().into());
+        let attributes = Attributes::new(0o707, owner, Vec::new(), true).unwrap();
         for name in ["new", "file", "directory", "hard", "soft"] {
             let before = (about(name).mode(), about(name).mtime());
-            let is_set = attributes.set_node(&dir, OsStr::new(name)).is_ok();
+            let is_set = attributes.set_unopened(&dir, OsStr::new(name), FileType::Fifo).is_ok();
             let has_changed = before != (about(name).mode(), about(name).mtime());
             assert_eq!([is_set, has_changed], [name == "new"; 2], "{name}");
         }
