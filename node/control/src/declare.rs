@@ -18,6 +18,7 @@ use swarm_model::mount::MountSource;
 use swarm_model::name::Name;
 use swarm_model::namespace::Home;
 use swarm_model::object::{Declaration as _, NEWEST, Object, ObjectSpec, Use};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::outcome::Rejection;
 use swarm_model::owner::Owner;
 use swarm_model::reference::Reference;
@@ -30,8 +31,9 @@ use swarm_model::view::View;
 
 use crate::declare_order::{after_port_owners, in_order};
 use crate::list_order::keep_order;
-pub use crate::set::Set;
 use crate::set::keep_set;
+
+pub use crate::set::Set;
 
 /// The fixed part of the note about an object that stays because a service uses it.
 pub const STILL_USED: &str = "is not removed: service";
@@ -109,7 +111,7 @@ pub fn declare(
     if declared.prune || !declared.removed.is_empty() || !declared.removed_ids.is_empty() {
         planner.prune(declared);
     }
-    planner.done.steps.sort_by_cached_key(|step| !frees_a_declared_port(view, declared, step));
+    planner.done.steps.order_by_key(|step| !frees_a_declared_port(view, declared, step));
     if let Some(Set::Named(set)) = &declared.set
         && declared.prune
         && planner.done == Steps::default()
@@ -348,7 +350,7 @@ impl Planner<'_> {
         }
 
         // Balancers are removed before their networks.
-        objects.sort_by_key(|object| object.spec.kind() != Kind::Balancer);
+        objects.order_by_key(|object| object.spec.kind() != Kind::Balancer);
         for object in objects {
             let (kind, name) = (object.spec.kind(), object.spec.name().clone());
             let is_declared =

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::feature::Feature;
 use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
@@ -30,7 +31,7 @@ pub fn keep_order(view: &View, before: &ServiceSpec, spec: &mut ServiceSpec) {
     // The order of the addresses of one name is the order in which clients try them.
     let [old_hosts, new_hosts] = [&old.hosts, &new.hosts].map(|hosts| {
         let mut by_name = hosts.clone();
-        by_name.sort_by(|one, other| one.name.cmp(&other.name));
+        by_name.order_by(|one, other| one.name.cmp(&other.name));
         by_name
     });
     if old_hosts == new_hosts {

@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
@@ -41,7 +42,7 @@ pub(crate) fn trim_history(
     if ended.len() > keep {
         // Tasks that the plan in `draft` changes sort as the newest, because they will have the highest version
         // once the plan is applied.
-        ended.sort_unstable_by_key(|task| {
+        ended.order_by_key(|task| {
             let orphaned =
                 !task.status.state.is_terminal() && task.desired <= DesiredState::Running;
             let by_itself = orphaned || ended_by_itself(task);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_model::id::ServiceId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
@@ -25,7 +26,7 @@ const ALL: usize = 50;
 /// The order for updating the reasons of waiting tasks: the first slot of each service, then the second slot of
 /// each service, and so on.
 pub(crate) fn in_turn<'a, T>(mut unplaced: Vec<(&'a Task, T)>) -> Vec<(&'a Task, T)> {
-    unplaced.sort_by_key(|(task, _)| task.slot);
+    unplaced.order_by_key(|(task, _)| task.slot);
     let mut told: BTreeMap<ServiceId, usize> = BTreeMap::new();
     let turn = |waits: (&'a Task, T)| {
         let turn = told.entry(waits.0.service).or_default();
@@ -33,7 +34,7 @@ pub(crate) fn in_turn<'a, T>(mut unplaced: Vec<(&'a Task, T)>) -> Vec<(&'a Task,
         (*turn, waits)
     };
     let mut turns: Vec<_> = unplaced.into_iter().map(turn).collect();
-    turns.sort_by_key(|(turn, _)| *turn);
+    turns.order_by_key(|(turn, _)| *turn);
     turns.into_iter().map(|(_, waits)| waits).collect()
 }
 

@@ -10,18 +10,16 @@ use std::collections::BTreeSet;
 
 use swarm_model::feature::Feature;
 use swarm_model::id::ServiceId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::{Eviction, REBALANCED_WITHIN, Task};
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
-use crate::anchoring;
-use crate::dependencies;
 use crate::draft::Draft;
-use crate::lifecycle;
-use crate::restart;
 use crate::round_context::{Gate, Gates, Host, RoundContext};
 use crate::scope::Scope;
+use crate::{anchoring, dependencies, lifecycle, restart};
 
 /// The services and tasks that one round considers.
 #[derive(Debug)]
@@ -91,7 +89,7 @@ impl<'a> RoundInput<'a> {
                 None => survey.strays.extend(view.tasks_of(id).map(AsRef::as_ref)),
             }
         }
-        survey.services.sort_by_key(|service| (Reverse(service.spec.priority), service.id));
+        survey.services.order_by_key(|service| (Reverse(service.spec.priority), service.id));
         survey
     }
 }

@@ -14,6 +14,7 @@ use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Node;
 use swarm_model::object::Declaration as _;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::transfer::{FolderPart, Transfer, TransferEdit, TransferPart, TransferStep};
@@ -138,7 +139,7 @@ pub fn plan_restore(
         });
     }
     // The backup of a folder includes the folders in it.
-    transfer.parts.sort_by_key(|it| it.folder.as_ref().map(|it| it.path.len()));
+    transfer.parts.order_by_key(|it| it.folder.as_ref().map(|it| it.path.len()));
     let mut covered = BTreeSet::new();
     transfer.parts.retain(|part| {
         let is_needed = part.folder.is_none() || !covered.contains(&part.volume);
@@ -301,7 +302,7 @@ fn with_target(
     }
     let is_candidate = |id: NodeId| wanted.map_or(Some(id) != transfer.from, |it| it == id);
     let mut nodes: Vec<_> = view.nodes.values().filter(|it| is_candidate(it.id)).collect();
-    nodes.sort_by_cached_key(|node| {
+    nodes.order_by_key(|node| {
         let there = || view.transfers.values().filter(|it| it.to == node.id && !it.is_pause());
         let failures = there().filter(|it| matches!(it.result(), Some(Err(_)))).count();
         let coming = there().filter(|it| it.result().is_none()).count();

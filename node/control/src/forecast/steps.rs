@@ -9,6 +9,7 @@ use swarm_model::forecast::{Forecast, RunForecast, ServiceForecast, Step, StepKi
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Availability;
 use swarm_model::node_name::NodeName;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task};
@@ -35,7 +36,7 @@ pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) 
     let mut told = Vec::new();
     let mut services = trace.subjects.clone();
     for ((service, _), mut traces) in slots {
-        traces.sort_by_key(|traced| (traced.born, traced.task.id));
+        traces.order_by_key(|traced| (traced.born, traced.task.id));
         let steps = teller.slot(&traces);
         services.extend((!steps.is_empty()).then_some(service));
         told.extend(steps);
@@ -44,7 +45,7 @@ pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) 
     let waiting = teller.waiting(&services);
     told.extend(waiting.map(|task| teller.waits(task, task.status.error.clone())));
     told.extend(teller.held.iter().map(|(task, why)| teller.waits(task, why.clone())));
-    told.sort_by_key(|(moment, step)| (*moment, step.service, step.slot, step.kind));
+    told.order_by_key(|(moment, step)| (*moment, step.service, step.slot, step.kind));
     number_batches(&mut told);
     let last = told.iter().map(|(_, step)| step.after_ms).max();
     let mut steps: Vec<_> = told.into_iter().map(|(_, step)| step).collect();

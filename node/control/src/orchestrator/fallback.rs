@@ -4,6 +4,7 @@
 //! previous version that ends or must move is replaced in that version. Such a slot has one plan for each version,
 //! so that neither waits for the other. The module `paced` decides when the previous version leaves a slot.
 
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::rollout::{Replacement, RolloutSpec};
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::Task;
@@ -81,7 +82,7 @@ pub(super) fn assess<'a>(
     }
 
     let left = most.saturating_sub(vacant.len());
-    vacant.sort_by_key(|(is_allowed, _, plan)| (*is_allowed, plan.keep.is_none()));
+    vacant.order_by_key(|(is_allowed, _, plan)| (*is_allowed, plan.keep.is_none()));
     for (is_allowed, tasks, plan) in vacant.into_iter().skip(most) {
         if is_allowed {
             split(round, former, tasks, plan);

@@ -31,17 +31,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::meta::Version;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 
+use self::round::{Round, by_slot, history_limit};
 use crate::draft::Draft;
 use crate::lifecycle;
 use crate::round_context::RoundContext;
 use crate::scheduler::REJECTIONS_MAX;
 
 pub(crate) use placement_request::{Old, PlacementRequest, PlacementRequests, Seed, Trial};
-use round::{Round, by_slot, history_limit};
 
 /// Decides for one service.
 pub(crate) fn plan_service<'a>(
@@ -78,6 +79,6 @@ fn rejections(tasks: &[&Task]) -> BTreeSet<TaskId> {
         }
     }
     let mut newest: Vec<&Task> = newest.into_values().collect();
-    newest.sort_unstable_by_key(|task| Reverse(task.meta.version));
+    newest.order_by_key(|task| Reverse(task.meta.version));
     newest.iter().take(REJECTIONS_MAX).map(|task| task.id).collect()
 }

@@ -6,6 +6,7 @@
 //! gets a new task.
 
 use swarm_model::meta::Version;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateState;
@@ -55,7 +56,7 @@ pub(super) fn assign<'a>(
     }
     let Found { taken, leaving, waiting, mut due, stuck, later } = found;
     let free = most.saturating_sub(taken);
-    due.sort_by_key(|(ended, _)| *ended);
+    due.order_by_key(|(ended, _)| *ended);
     let left = due.split_off(free.min(due.len()));
     due.into_iter().for_each(|(_, plan)| plan.trial = Trial::Retry);
     let wanting = refused + waiting + left.len();

@@ -21,6 +21,7 @@ pub use run::tally;
 pub use stopping::removal;
 
 use swarm_model::node::Reachability;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
 use swarm_model::units::Timestamp;
@@ -45,7 +46,7 @@ pub fn progress(
     let mut summaries = Summaries::new(view, now);
     let mut tasks: Vec<_> = view.tasks_of(service.id).map(|task| summaries.of(task)).collect();
     let age = |it: &TaskSummary| std::cmp::Reverse((it.task.meta.created_at, it.task.id));
-    tasks.sort_by(|a, b| a.task.slot.cmp(&b.task.slot).then_with(|| age(a).cmp(&age(b))));
+    tasks.order_by(|a, b| a.task.slot.cmp(&b.task.slot).then_with(|| age(a).cmp(&age(b))));
     let mut progress = if service.spec.mode.is_job() {
         run::progress(view, service, &tasks, expect, seen, now)
     } else {

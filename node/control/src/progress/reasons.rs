@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::lifecycle::{NOT_LISTENING, PRE_RUNS, PULLS};
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::restart::RestartCondition;
 use swarm_model::task::ExitStatus;
 use swarm_model::task_state::{DesiredState, ObservedState};
@@ -22,7 +23,7 @@ pub(super) fn reasons<'a>(
         by_name.entry(&summary.name).or_default().push(summary);
     }
     let reason = |mut tasks: Vec<&TaskSummary>| {
-        tasks.sort_by_key(|summary| {
+        tasks.order_by_key(|summary| {
             let open = summary.task.desired <= DesiredState::Running;
             (std::cmp::Reverse(open), std::cmp::Reverse(summary.task.meta.created_at))
         });

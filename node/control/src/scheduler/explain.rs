@@ -9,6 +9,7 @@ use swarm_model::explanation::{NodeVerdict, PreferenceScore, Score};
 use swarm_model::id::NodeId;
 use swarm_model::node::{Node, ROOTLESS_LABEL};
 use swarm_model::node_name::NodeName;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::placement::{Affinity, Preference};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -83,7 +84,7 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
         verdicts.push(((!verdict.refusals.is_empty(), level_rank, rank), verdict));
     }
     let fits = refused.len() < nodes.len();
-    verdicts.sort_by(|(left, _), (right, _)| left.cmp(right));
+    verdicts.order_by(|(left, _), (right, _)| left.cmp(right));
     let refusal =
         if fits { String::new() } else { no_suitable_node(refused.into_iter(), nodes.len()) };
     let node_names = NodeNames::of(view);
@@ -108,7 +109,7 @@ pub(crate) fn lacks_root(service: &Service, node: &Node) -> bool {
 fn rejections<'v>(view: &'v View, service: &Service) -> BTreeMap<NodeId, &'v str> {
     let mut tasks: Vec<&Task> = view.tasks_of(service.id).map(AsRef::as_ref).collect();
     tasks.retain(|task| is_rejection(task, service));
-    tasks.sort_by_key(|task| task.meta.version);
+    tasks.order_by_key(|task| task.meta.version);
     tasks.iter().filter_map(|task| Some((task.node?, task.status.error.as_str()))).collect()
 }
 

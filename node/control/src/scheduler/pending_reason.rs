@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use swarm_model::node_name::NodeName;
+use swarm_model::ordering::OrderBy as _;
 
 use super::filter::Refusal;
 
@@ -43,7 +44,7 @@ pub(super) fn no_suitable_node<'a>(
             None => groups.push((1, refusal)),
         }
     }
-    groups.sort_by_key(|(count, refusal)| (std::cmp::Reverse(*count), *refusal));
+    groups.order_by_key(|(count, refusal)| (std::cmp::Reverse(*count), *refusal));
     let mut line = "no suitable node (".to_owned();
     for (at, (count, refusal)) in groups.iter().take(GROUPS_MAX).enumerate() {
         let separator = if at == 0 { "" } else { "; " };

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::resources::Resources;
 use swarm_model::service::{Priority, Service};
 use swarm_model::task::Task;
@@ -308,7 +309,7 @@ fn victims<'a>(
     };
     let mut lower: Vec<&Task> =
         facts.view.tasks_on(node).map(AsRef::as_ref).filter(below).collect();
-    lower.sort_by_cached_key(|task| {
+    lower.order_by_key(|task| {
         let service = facts.view.services.get(&task.service);
         let cannot_move = service.is_some_and(|service| is_at_home(facts.view, service, task));
         (priority_of(facts, task), cannot_move, Reverse(task.meta.created_at), task.id)

@@ -2,6 +2,7 @@
 //!
 //! Blocking by design; callers provide a thread. This module does not know what the bytes mean.
 
+#[cfg(any(test, feature = "testing"))]
 mod mem;
 mod overlay;
 mod real;
@@ -12,6 +13,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+#[cfg(any(test, feature = "testing"))]
 pub use mem::{Fault, FaultKind, MemDisk};
 pub use overlay::Overlay;
 pub use real::RealDisk;

@@ -5,6 +5,7 @@
 mod tests;
 
 use axum::response::Response;
+use flate2::read::DeflateDecoder;
 
 use crate::errors::ApiError;
 use crate::serving::answer;
@@ -15,5 +16,8 @@ use crate::serving::request::Params;
     responses((status = 200, description = "this document", body = utoipa::openapi::Object))))]
 pub(super) async fn document(params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    Ok(answer::written_json(include_str!("openapi.json")))
+    let packed = DeflateDecoder::new(&include_bytes!(concat!(env!("OUT_DIR"), "/openapi"))[..]);
+    Ok(answer::written_json(
+        std::io::read_to_string(packed).expect("the build has compressed a text"),
+    ))
 }

@@ -37,8 +37,8 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
 }
 
 /// A response with a JSON document that is already serialized.
-pub(crate) fn written_json(body: &'static str) -> Response {
-    let mut response = Response::new(Body::from(body));
+pub(crate) fn written_json(body: impl Into<Body>) -> Response {
+    let mut response = Response::new(body.into());
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
     response
 }

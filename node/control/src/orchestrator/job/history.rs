@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
@@ -40,7 +41,7 @@ pub(super) fn trim(round: &mut Round<'_, '_>, tasks: &[&Task], needed: &BTreeSet
         ended.extend(gone.filter(|task| Some(task.id) != newest));
     }
     if ended.len() > most {
-        ended.sort_unstable_by_key(|task| Reverse(recency(task)));
+        ended.order_by_key(|task| Reverse(recency(task)));
         ended[most..].iter().for_each(|task| round.draft.remove(task));
     }
 }
