@@ -15,8 +15,6 @@ pub struct Site {
     machines: usize,
 }
 
-const CROWD: usize = 32;
-
 /// Whether this host meets the requirements for creating a site.
 pub fn can_build() -> bool {
     rustix::process::geteuid().is_root() && ip("netns list").is_ok()
@@ -95,10 +93,7 @@ impl Site {
     pub fn spawn(&self, cluster: &mut Cluster, token: Option<&str>) -> Result<()> {
         let enter = format!("--net=/run/netns/{}", self.network(&cluster.len().to_string()));
         let node = cluster.add_place()?;
-        // Linux shares the processor among sessions, and each data plane has its own. A crowd of them would starve
-        // the one session of all daemons.
-        let session = (self.machines > CROWD).then(|| "setsid".to_owned());
-        node.wrap(session.into_iter().chain(["nsenter".to_owned(), enter]).collect());
+        node.wrap(vec!["nsenter".to_owned(), enter]);
         match token {
             None => node.spawn(&["init", "--foreground"]),
             Some(token) => node.spawn(&["join", "--foreground", "--token", token, "10.66.0.1"]),
