@@ -12,8 +12,6 @@ use swarm_model::node::Role;
 
 /// Maximum number of voters in a cluster.
 pub const MAX_VOTERS: usize = 7;
-/// Default number of voters.
-pub const DEFAULT_VOTERS: usize = 5;
 /// How long a voter must be unreachable before another manager replaces it. This is also how long a manager must
 /// be reachable before it can replace a reachable voter in another zone.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(30);
@@ -223,7 +221,7 @@ mod tests {
         check(&[voter(1), voter(2), voter(3), manager(4)], 5, &[1, 2, 3]);
         check(&[voter(1), voter(2), voter(3), manager(4)], 2, &[1]);
         let many: Vec<_> = (1..=20).map(manager).collect();
-        assert_eq!(choose_voters(&many, DEFAULT_VOTERS).len(), 5);
+        assert_eq!(choose_voters(&many, 5).len(), 5);
         assert_eq!(choose_voters(&many, 100).len(), MAX_VOTERS);
         assert_eq!(choose_voters(&many, 0).len(), 1);
     }

@@ -18,7 +18,7 @@ use super::processor_time::processor_time;
 use super::report::{Report, Row};
 use super::samples::{Samples, Span};
 use crate::real::site::{self, Site};
-use crate::real::{Cluster, NodeProcess, Stopwatch, Swarm, processes, spec, wait_until};
+use crate::real::{Cluster, CpuLimit, NodeProcess, Stopwatch, Swarm, processes, spec, wait_until};
 
 /// The default number of nodes. The targets for times and for the leader apply up to this size.
 pub const NODES: usize = 60;
@@ -51,6 +51,10 @@ pub async fn run(count: usize, runs: usize, report: &mut Report) -> Result<()> {
     let half = idle(&cluster).await?;
     joining += grow(&site, &mut cluster, count).await?;
     report.add(plain(&format!("{count} nodes join, eight at a time"), Span(joining).to_string()));
+    // Hundreds of workers that start something at once would leave a manager less than 1 % of a core.
+    let _workers = CpuLimit::shared_by(&Vec::from_iter(
+        cluster.nodes()[MANAGERS..].iter().filter_map(NodeProcess::pid),
+    ))?;
     add_costs(count, half, idle(&cluster).await?, report);
 
     containers::import(&cluster).await?;

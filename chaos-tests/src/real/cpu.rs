@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 
 static NUMBER: AtomicU32 = AtomicU32::new(0);
 
-/// Period of the limit, in microseconds.
+/// The kernel's default period of a limit, in microseconds.
 const PERIOD_US: u32 = 100_000;
 
 /// The available cgroup controller.
@@ -42,6 +42,25 @@ impl CpuLimit {
     /// # Errors
     /// When there is no controller or the limit cannot be set.
     pub fn of(pids: &[i32], percent: u32) -> Result<Self> {
+        let quota = percent * PERIOD_US / 100;
+        Self::with(pids, |controller| match controller {
+            Controller::V1 => ("cpu.cfs_quota_us", quota.to_string()),
+            Controller::V2 => ("cpu.max", format!("{quota} {PERIOD_US}")),
+        })
+    }
+
+    /// Gives the processes and their later children together the share of one process, while others compete.
+    ///
+    /// # Errors
+    /// When there is no controller.
+    pub fn shared_by(pids: &[i32]) -> Result<Self> {
+        Self::with(pids, |controller| match controller {
+            Controller::V1 => ("cpu.shares", "1024".to_owned()),
+            Controller::V2 => ("cpu.weight", "100".to_owned()),
+        })
+    }
+
+    fn with(pids: &[i32], setting: impl Fn(Controller) -> (&'static str, String)) -> Result<Self> {
         let controller = Self::available().context("no cgroup CPU controller")?;
         let parent = PathBuf::from(match controller {
             Controller::V1 => "/sys/fs/cgroup/cpu",
@@ -50,15 +69,8 @@ impl CpuLimit {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let dir = parent.join(format!("swarm_chaos_{}_{number}", std::process::id()));
         fs::create_dir(&dir).with_context(|| format!("create {}", dir.display()))?;
-        let limit = Self { dir, parent };
-        let quota = percent * PERIOD_US / 100;
-        match controller {
-            Controller::V1 => {
-                limit.set("cpu.cfs_period_us", &PERIOD_US.to_string())?;
-                limit.set("cpu.cfs_quota_us", &quota.to_string())?;
-            }
-            Controller::V2 => limit.set("cpu.max", &format!("{quota} {PERIOD_US}"))?,
-        }
+        let (limit, (file, value)) = (Self { dir, parent }, setting(controller));
+        limit.set(file, &value)?;
         for pid in pids {
             limit.set("cgroup.procs", &pid.to_string())?;
         }

@@ -6,6 +6,7 @@ mod cycles;
 mod documents;
 mod examples;
 mod manifests;
+mod passes;
 mod scans;
 mod schemas;
 mod sources;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use swarm_model::backoff::doubled;
 use swarm_model::id::NodeId;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -143,11 +144,10 @@ impl Choice {
     }
 
     pub(super) fn is_search_due(&self, now: Instant, pace: Pace) -> bool {
-        let pause = SEARCH_PAUSE * (1 << self.rounds.min(20));
         let pause = match (self.is_lost, self.answers) {
-            (true, _) => pause.min(pace.lost),
+            (true, _) => doubled((SEARCH_PAUSE, pace.lost), self.rounds),
             (false, RELAYS) => pace.working,
-            (false, _) => pause.min(pace.working),
+            (false, _) => doubled((SEARCH_PAUSE, pace.working), self.rounds),
         };
         self.searched.is_none_or(|at| now - at >= pause)
     }

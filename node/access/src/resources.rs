@@ -254,7 +254,7 @@ const KUBERNETES: [(&str, &str, &str); 23] = [
 ];
 
 fn has(words: &str, word: &str) -> bool {
-    words.split_whitespace().any(|it| it == word)
+    !word.is_empty() && words.contains(word) && words.split(' ').any(|it| it == word)
 }
 
 /// The API group of a built-in kind of Kubernetes.

@@ -18,7 +18,7 @@ use swarm_model::mount::MountSource;
 use swarm_model::name::Name;
 use swarm_model::namespace::Home;
 use swarm_model::object::{Declaration as _, NEWEST, Object, ObjectSpec, Use};
-use swarm_model::ordering::OrderBy as _;
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::outcome::Rejection;
 use swarm_model::owner::Owner;
 use swarm_model::reference::Reference;
@@ -230,7 +230,7 @@ impl Planner<'_> {
         self.note_outsider(Kind::Service, &name, &spec.owner);
         let old = there.map(|service| service.spec.task_template.runtime.program());
         let old: BTreeMap<_, _> =
-            old.into_iter().flat_map(Program::uses).map(|it| (it.id, it.version)).collect();
+            old.into_iter().flat_map(Program::uses).map(|it| (it.id, it.version)).into_map();
         let named = spec.task_template.runtime.program().uses();
         let named = named.filter(|it| old.get(&it.id) == Some(&it.version));
         let pinned: BTreeSet<_> = named.map(|it| it.id).collect();

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::name::Name;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
 
@@ -12,7 +13,7 @@ use swarm_model::view::View;
 /// dependency.
 pub(crate) fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&'a ServiceSpec> {
     let by_name: BTreeMap<&Name, &ServiceSpec> =
-        services.iter().map(|spec| (&spec.name, spec)).collect();
+        services.iter().map(|spec| (&spec.name, spec)).into_map();
     let dependencies = |name: &Name| match by_name.get(name) {
         Some(spec) => Some(&spec.depends_on),
         None => view.service_named(name).map(|service| &service.spec.depends_on),

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use swarm_model::anchor::{Anchor, anchor, moves_with_state};
 use swarm_model::forecast::Move;
 use swarm_model::id::{ServiceId, TaskId};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
@@ -32,7 +33,7 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     let services: BTreeMap<ServiceId, &Service> = services()
         .filter(|it| is_at_rest(facts, it))
         .map(|service| (service.id, service))
-        .collect();
+        .into_map();
     let (balance, node_names) = (Balance::new(facts), NodeNames::of(view));
     let mut round = Round { facts, balance, node_names, moves: Vec::new() };
     // A move can make another move worthwhile for a service that was already considered.

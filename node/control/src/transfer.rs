@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Reachability};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::plan::Change;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
@@ -35,7 +36,7 @@ pub fn refusal(
         without.remove_task(task.id);
     }
     let (nothing, target) = (Default::default(), view.nodes.get(&node)?);
-    let demand: BTreeMap<_, _> = users.iter().map(|it| (it.0.id, users.len())).collect();
+    let demand: BTreeMap<_, _> = users.iter().map(|it| (it.0.id, users.len())).into_map();
     let mut scheduler =
         Scheduler::new(RoundContext::for_reading(&without, now, &nothing), demand, BTreeSet::new());
     users.iter().find_map(|(service, slot)| {

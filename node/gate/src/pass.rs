@@ -7,6 +7,7 @@ use swarm_access::{Action, Caller, Denial, Lens, Need, Rights, Selection};
 use swarm_model::access::Access;
 use swarm_model::actor::Actor;
 use swarm_model::event::Event;
+use swarm_model::id::TaskId;
 use swarm_model::meta::Revision;
 use swarm_model::view::View;
 use swarm_state::feed::Gone;
@@ -168,6 +169,12 @@ impl Pass {
         self.gate.backend.view().access.clone()
     }
 
+    /// The name of a task's service for the audit log, which also records refused requests.
+    pub fn audited_name(&self, task: TaskId) -> Option<String> {
+        let view = self.gate.backend.view();
+        Some(view.services.get(&view.tasks.get(&task)?.service)?.spec.name.to_string())
+    }
+
     /// The visible events after a revision, oldest first; all stored ones for `None`.
     ///
     /// # Errors
@@ -202,10 +209,13 @@ impl Pass {
             }
             // All streams check at the same moments, so that hundreds of them wake the node only once.
             let origin = *gate.windows.shared.of_type::<Beat>().0.get_or_init(Instant::now);
-            while let Some(now) = gate.rights(&caller).ok().filter(|it| it.include(&earlier)) {
-                earlier = Arc::new(now);
+            loop {
                 let past = origin.elapsed().as_nanos() % RECHECK.as_nanos();
                 sleep(RECHECK - Duration::from_nanos(past.try_into().unwrap_or_default())).await;
+                let Some(now) = gate.rights(&caller).ok().filter(|it| it.include(&earlier)) else {
+                    break;
+                };
+                earlier = Arc::new(now);
             }
             // A caller who removes their own credential still receives the answer.
             sleep(RECHECK).await;

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::collect::Freed;
 use crate::config::ConfigFile;
 use crate::manifest::Document;
-use crate::pull::Resolved;
 use crate::store::{ByUser, Way};
 use crate::{Digest, Error, ImageConfig, Images, Platform, Reference};
 
@@ -96,17 +95,6 @@ impl Images {
         };
         let created = config.and_then(|config| config.created);
         Summary { digest, tags, source, platforms, created, size }
-    }
-
-    /// Resolves `name` on this node, without asking a registry. Use this function for loaded images, which may not
-    /// exist in any registry.
-    ///
-    /// # Errors
-    /// [`Error::Unknown`].
-    pub fn resolve_here(&self, name: &Reference) -> Result<Resolved, Error> {
-        let digest = self.find(name)?;
-        let platforms = self.summary(digest, Vec::new(), None).platforms;
-        Ok(Resolved { digest, platforms })
     }
 
     /// The details of the image `name`.

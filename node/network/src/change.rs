@@ -8,7 +8,9 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use serde::{Deserialize, Serialize};
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::port::Protocol;
+use swarm_model::subnet::Subnet;
 
 use crate::guard::Membership;
 use crate::list_edit::ListEdit;
@@ -35,6 +37,8 @@ struct Nodes {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Change {
     nodes: Option<Nodes>,
+    /// The networks that come or go, without their services. The flag marks a LAN.
+    networks: Entries<ObjectId, (Network, bool)>,
     services: BTreeMap<ObjectId, Entries<ServiceKey, Service>>,
     ports: Entries<PortKey, PublishedPort>,
     forwards: Entries<Ipv4Addr, Vec<PublishedPort>>,
@@ -68,7 +72,7 @@ fn picked<K: Ord + Copy, V: Clone>(
     map: &BTreeMap<K, V>,
     entries: &[(K, Option<V>)],
 ) -> BTreeMap<K, V> {
-    entries.iter().filter_map(|(key, _)| Some((*key, map.get(key)?.clone()))).collect()
+    entries.iter().filter_map(|(key, _)| Some((*key, map.get(key)?.clone()))).into_map()
 }
 
 fn position(ports: &[PublishedPort], key: PortKey) -> Option<usize> {
@@ -76,7 +80,7 @@ fn position(ports: &[PublishedPort], key: PortKey) -> Option<usize> {
 }
 
 fn by_key(ports: &[PublishedPort]) -> BTreeMap<PortKey, PublishedPort> {
-    ports.iter().map(|it| ((it.protocol, it.published), it.clone())).collect()
+    ports.iter().map(|it| ((it.protocol, it.published), it.clone())).into_map()
 }
 
 fn with_targets(port: &PublishedPort, targets: Vec<SocketAddrV4>) -> PublishedPort {
@@ -95,9 +99,32 @@ fn with(network: &Network, services: Services) -> Network {
     Network { name: name.clone(), subnet, is_internal, is_isolated, services }
 }
 
+/// Each network without its services, and whether it is a LAN.
+fn bare(of: &Topology) -> BTreeMap<ObjectId, (Network, bool)> {
+    let bare = |id, it| (with(it, Services::new()), of.lans.contains(id));
+    of.networks.iter().map(|(id, it)| (*id, bare(id, it))).into_map()
+}
+
+/// The networks that come or go; `None` if one of them is edited, or has a local task that stays the same.
+fn exchanged(old: &Topology, new: &Topology) -> Option<Entries<ObjectId, (Network, bool)>> {
+    let entries = differing(&bare(old), &bare(new));
+    let needs_whole = |(id, entry): &(ObjectId, Option<_>)| {
+        let mut members = new.tasks.iter().filter(|it| it.1.addresses.contains_key(id));
+        entry.is_some() && old.networks.contains_key(id)
+            || members.any(|(task, it)| old.tasks.get(task) == Some(it))
+    };
+    (!entries.iter().any(needs_whole)).then_some(entries)
+}
+
+/// The subnets of all networks, if a network comes or goes between the two parts of a change.
+pub(crate) fn new_subnets([before, after]: [&Topology; 2]) -> Option<Vec<Subnet>> {
+    let has_others = before.networks.keys().ne(after.networks.keys());
+    has_others.then(|| after.networks.values().map(|it| it.subnet).collect())
+}
+
 impl Change {
-    /// The change from `old` to `new`; `None` if the two topologies differ in their networks or
-    /// IPv6 settings. Both may be the same part of two larger topologies.
+    /// The change from `old` to `new`; `None` if they differ in a setting that affects all rules. Both may be the
+    /// same part of two larger topologies.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology {
             networks,
@@ -108,7 +135,7 @@ impl Change {
             forwards,
             closed,
             ipv6,
-            lans,
+            lans: _,
             tenants,
             sandbox,
             exposed,
@@ -121,19 +148,20 @@ impl Change {
             metered,
             identities,
         } = new;
-        let is_alike = (&closed.own, closed.tunnels, ipv6, lans)
-            == (&old.closed.own, old.closed.tunnels, &old.ipv6, &old.lans)
+        let is_alike = (&closed.own, closed.tunnels, ipv6)
+            == (&old.closed.own, old.closed.tunnels, &old.ipv6)
             && (tenants, sandbox) == (&old.tenants, &old.sandbox)
             && (has_guards, guarded_ports, node_access)
                 == (&old.has_guards, &old.guarded_ports, &old.node_access)
-            && (floating, floating_ports) == (&old.floating, &old.floating_ports)
-            && networks.keys().eq(old.networks.keys());
-        let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {
-            let is_same = with(old, Services::new()) == with(new, Services::new());
-            is_same.then(|| (*id, differing(&old.services, &new.services)))
+            && (floating, floating_ports) == (&old.floating, &old.floating_ports);
+        let (exchanged, none) = (is_alike.then(|| exchanged(old, new))??, Services::new());
+        let of_network = |(id, new): (&ObjectId, &Network)| {
+            (*id, differing(old.networks.get(id).map_or(&none, |it| &it.services), &new.services))
         };
-        let both = is_alike.then(|| old.networks.values().zip(networks))?;
-        let mut services: BTreeMap<_, _> = both.map(of_network).collect::<Option<_>>()?;
+        let mut services = networks.iter().map(of_network).into_map();
+        for (id, gone) in old.networks.iter().filter(|it| !networks.contains_key(it.0)) {
+            services.insert(*id, differing(&gone.services, &none));
+        }
         services.retain(|_, changed| !changed.is_empty());
         let has_nodes = (peers, metered, identities, &closed.known)
             != (&old.peers, &old.metered, &old.identities, &old.closed.known);
@@ -144,6 +172,7 @@ impl Change {
                 identities: identities.clone(),
                 closed: closed.known.clone(),
             }),
+            networks: exchanged,
             services,
             ports: differing(&by_key(&old.ports), &by_key(ports)),
             forwards: differing(&old.forwards, forwards),
@@ -160,7 +189,7 @@ impl Change {
     /// result applies only to a [sorted](Topology::sort) topology.
     pub fn with_sample(mut self, old: &Topology, new: &Topology) -> Option<Self> {
         let Self { services, ports, forwards, tasks, remote, exposed, groups, .. } =
-            Self::between(old, new)?;
+            Self::between(old, new).filter(|it| it.networks.is_empty())?;
         for (network, entries) in services {
             for (key, new) in entries {
                 let (old, new) = (old.networks.get(&network)?.services.get(&key)?, new?);
@@ -198,6 +227,11 @@ impl Change {
     /// Whether a node comes, goes or changes.
     pub fn has_nodes(&self) -> bool {
         self.nodes.is_some()
+    }
+
+    /// Whether no node comes or goes.
+    pub(crate) fn keeps_nodes(&self, of: &Topology) -> bool {
+        self.nodes.as_ref().is_none_or(|it| it.peers.keys().eq(of.peers.keys()))
     }
 
     /// A change without effect, whose parts have the tasks on `nodes` and the entries that list them.
@@ -240,7 +274,13 @@ impl Change {
             (topology.peers, topology.metered) = (it.peers, it.metered);
             (topology.identities, topology.closed.known) = (it.identities, it.closed);
         }
-        let Topology { networks, ports, forwards, .. } = topology;
+        let Topology { networks, lans, ports, forwards, .. } = topology;
+        for (id, entry) in &self.networks {
+            networks.remove(id);
+            networks.extend(entry.as_ref().map(|it| (*id, it.0.clone())));
+            lans.remove(id);
+            lans.extend(entry.as_ref().filter(|it| it.1).map(|_| *id));
+        }
         for (id, entries) in &self.services {
             if let Some(network) = networks.get_mut(id) {
                 replace(&mut network.services, entries);
@@ -274,7 +314,8 @@ impl Change {
 
     /// Applies the change. Returns two partial topologies, one from before the change and one from after it. They
     /// have only the networks, services, ports and tasks that this change affects, and a
-    /// [sample](ListEdit::sample) of each edited list. `silent` has the nodes whose tasks are avoided.
+    /// [sample](ListEdit::sample) of each edited list. If a network comes or goes, they have all networks.
+    /// `silent` has the nodes whose tasks are avoided.
     pub(crate) fn apply_in_parts(
         &self,
         topology: &mut Topology,
@@ -282,6 +323,9 @@ impl Change {
     ) -> [Topology; 2] {
         let mut networks: BTreeSet<ObjectId> = self.services.keys().copied().collect();
         networks.extend(self.endpoints.iter().map(|it| it.0));
+        if !self.networks.is_empty() {
+            networks.extend(topology.networks.keys().chain(self.networks.iter().map(|it| &it.0)));
+        }
         networks.extend(topology.ipv6.iter().flat_map(|it| &it.networks));
         for (id, new) in &self.tasks {
             networks.extend(
@@ -304,7 +348,7 @@ impl Change {
         // unchanged tasks.
         addresses.extend(targets(&before).chain(targets(&after)));
         let nodes = |all: &BTreeMap<Ipv4Addr, NodeId>| {
-            addresses.iter().filter_map(|address| Some((*address, *all.get(address)?))).collect()
+            addresses.iter().filter_map(|address| Some((*address, *all.get(address)?))).into_map()
         };
         before.remote = nodes(&topology.remote);
         replace(&mut topology.remote, &self.remote);
@@ -319,7 +363,7 @@ impl Change {
         };
         let ports = self.ports.iter().filter_map(|(key, _)| position(&of.ports, *key));
         Topology {
-            networks: networks.iter().filter_map(network).collect(),
+            networks: networks.iter().filter_map(network).into_map(),
             tasks: picked(&of.tasks, &self.tasks),
             ports: ports.map(|at| of.ports[at].clone()).collect(),
             forwards: picked(&of.forwards, &self.forwards),

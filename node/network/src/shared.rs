@@ -9,8 +9,10 @@ use std::sync::{Condvar, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use swarm_model::id::TaskId;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::subnet::Subnet;
 
+use crate::change::new_subnets;
 use crate::dns::Zone;
 use crate::topology::Topology;
 
@@ -43,12 +45,15 @@ fn resolvers(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, Resolvers)>
     })
 }
 
+fn by_name(topology: &Topology) -> BTreeMap<String, Subnet> {
+    topology.networks.values().map(|it| (it.name.clone(), it.subnet)).into_map()
+}
+
 impl Shared {
     /// Replaces the topology. `zone` has its DNS names. The routes and rules for the topology must exist already.
     pub(crate) fn set(&self, topology: &Topology, zone: Zone) {
-        let networks = topology.networks.values().map(|it| (it.name.clone(), it.subnet));
         let current =
-            Current { resolvers: resolvers(topology).collect(), networks: networks.collect() };
+            Current { resolvers: resolvers(topology).into_map(), networks: by_name(topology) };
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
         // Free the old names at the end of the function, after the lock is released, so that queries do not have
         // to wait.
@@ -63,6 +68,9 @@ impl Shared {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         before.addresses().for_each(|address| drop(current.resolvers.remove(&address)));
         current.resolvers.extend(resolvers(after));
+        if new_subnets([before, after]).is_some() {
+            current.networks = by_name(after);
+        }
         drop(current);
         self.zone.write().unwrap_or_else(PoisonError::into_inner).change([before, after]);
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);

@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use serde::{Deserialize, Serialize};
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::port::Protocol;
 use swarm_model::public_key::PublicKey;
 use swarm_model::subnet::Subnet;
@@ -113,7 +114,7 @@ pub struct Closed {
 impl Topology {
     /// Sorts the lists whose order means nothing. [`Change::with_sample`](crate::Change::with_sample) needs it.
     pub fn sort(&mut self) {
-        self.ports.sort_unstable_by_key(|it| (it.protocol, it.published));
+        self.ports.order_by_key(|it| (it.protocol, it.published));
         for port in self.ports.iter_mut().chain(self.forwards.values_mut().flatten()) {
             port.targets.sort_unstable();
         }
@@ -148,15 +149,15 @@ impl Topology {
     /// A copy with only the networks that have IPv6, and the addresses in them.
     pub(crate) fn with_ipv6(&self) -> Self {
         let networks = self.networks.iter().filter(|(id, _)| self.prefix(**id).is_some());
-        let networks: BTreeMap<_, _> = networks.map(|(id, it)| (*id, it.clone())).collect();
+        let networks: BTreeMap<_, _> = networks.map(|(id, it)| (*id, it.clone())).into_map();
         let is_inside = |address: Ipv4Addr| networks.values().any(|it| it.subnet.contains(address));
         let mut tasks = self.tasks.clone();
         tasks.values_mut().for_each(|it| it.addresses.retain(|id, _| networks.contains_key(id)));
         let remote = self.remote.iter().filter(|(address, _)| is_inside(**address));
-        let remote = remote.map(|(address, node)| (*address, *node)).collect();
+        let remote = remote.map(|(address, node)| (*address, *node)).into_map();
         let forwards = self.forwards.iter().filter(|it| is_inside(*it.0));
         let mut forwards: BTreeMap<_, Vec<_>> =
-            forwards.map(|(address, ports)| (*address, ports.clone())).collect();
+            forwards.map(|(address, ports)| (*address, ports.clone())).into_map();
         let mut ports: Vec<_> =
             self.ports.iter().filter(|it| it.addresses.is_empty()).cloned().collect();
         for port in ports.iter_mut().chain(forwards.values_mut().flatten()) {

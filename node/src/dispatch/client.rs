@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_agent::status_table::{StatusTable, Urgency};
 use swarm_model::assignment::AssignmentMessage;
+use swarm_model::backoff::doubled;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::transport::{CallError, MessageReceiver, MessageSender, MessageStream};
@@ -58,7 +59,7 @@ pub async fn run(
     cancel: CancellationToken,
 ) {
     let keep = async {
-        let mut pause = RETRY_MIN;
+        let mut failures = 0_u32;
         loop {
             let known = status.wait_for(|status| status.leader.is_some()).await;
             let Ok(Some(now)) = known.map(|status| status.leader) else { return };
@@ -74,17 +75,15 @@ pub async fn run(
                         _ = status.wait_for(|status| status.leader != Some(now)) => {}
                     }
                     // A session that breaks at once counts as a failure.
-                    pause = match opened.elapsed() >= SETTLED {
-                        true => RETRY_MIN,
-                        false => (pause * 2).min(RETRY_MAX),
-                    };
+                    failures =
+                        if opened.elapsed() >= SETTLED { 0 } else { failures.saturating_add(1) };
                 }
                 Err(error) => {
                     tracing::debug!(peer = %now, %error, "no session with the leader");
-                    pause = (pause * 2).min(RETRY_MAX);
+                    failures = failures.saturating_add(1);
                 }
             }
-            opener.pause(pause).await;
+            opener.pause(doubled((RETRY_MIN, RETRY_MAX), failures)).await;
         }
     };
     tokio::select! {

@@ -12,12 +12,14 @@ use swarm_model::address::Holder;
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
-use swarm_model::kind::Kind;
+use swarm_model::kind::{Declaration as _, Kind};
+use swarm_model::network::NetworkSpec;
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::port::Port;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::traffic::POD_NETWORK;
 use swarm_model::view::View;
 
 use super::meanings::Meanings;
@@ -37,6 +39,8 @@ pub(crate) struct Scope {
 #[derive(Debug, Default)]
 pub(crate) struct Differences {
     items: Vec<Item>,
+    /// Whether a network comes, goes or changes.
+    pub(crate) has_networks: bool,
     /// The tasks whose entries may differ, by service.
     pub(crate) tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
 }
@@ -63,8 +67,8 @@ pub(crate) fn changed<'a, K: Ord, V: PartialEq>(
 }
 
 impl Differences {
-    /// `heard` has the nodes that gossip could reach at the time of each view. Returns `None` if a network or a
-    /// namespace has changed, which may affect everything.
+    /// `heard` has the nodes that gossip could reach at the time of each view. Returns `None` if the
+    /// difference may affect everything.
     pub(crate) fn between([old, new]: [&View; 2], heard: [&BTreeSet<NodeId>; 2]) -> Option<Self> {
         let cluster = |view: &View| view.cluster.as_ref().map(|it| it.id);
         if cluster(old) != cluster(new)
@@ -78,7 +82,7 @@ impl Differences {
             .map(|it| it.0)
             .chain(heard[0].symmetric_difference(heard[1]));
         tasks.extend(nodes.flat_map(|id| new.tasks_on(*id)).map(|it| it.id));
-        let mut open = Vec::new();
+        let (mut open, mut networks_changed) = (Vec::new(), BTreeSet::new());
         for (id, _) in changed(&old.services, &new.services) {
             // The progress of an update is of no concern.
             let [before, after] = [old, new].map(|view| {
@@ -90,7 +94,7 @@ impl Differences {
         }
         for (id, object) in changed(&old.objects, &new.objects) {
             if object.spec.kind() == Kind::Network {
-                return None;
+                networks_changed.insert(*id);
             }
             open.extend((object.spec.kind() == Kind::Balancer).then_some(Item::Balancer(*id)));
             // The entry of a local task lists the ports that balancers publish for it.
@@ -102,7 +106,7 @@ impl Differences {
         }
         for (&(network, holder), _) in changed(&old.addresses, &new.addresses) {
             if holder == Holder::Last && old.subnet(network) != new.subnet(network) {
-                return None;
+                networks_changed.insert(network);
             }
             if let Holder::Task(id) = holder {
                 tasks.insert(id);
@@ -110,7 +114,16 @@ impl Differences {
                 open.extend(owner(new, holder));
             }
         }
-        let mut all = Self { items: open, tasks: BTreeMap::new() };
+        for id in &networks_changed {
+            for view in [old, new] {
+                add_users(view, *id, &mut open)?;
+            }
+        }
+        let mut all = Self {
+            items: open,
+            has_networks: !networks_changed.is_empty(),
+            tasks: BTreeMap::new(),
+        };
         for view in [old, new] {
             for task in
                 tasks.iter().filter_map(|id| view.tasks.get(id)).filter(|it| it.holds_node())
@@ -128,6 +141,12 @@ impl Differences {
     /// Adds what a change of the meanings affects; `None` if it may affect everything.
     pub(super) fn with_meanings(mut self, view: &View, meanings: [&Meanings; 2]) -> Option<Self> {
         self.items.extend(of_meanings(view, meanings)?);
+        if self.has_networks {
+            // A backend is refused while its address is in another network.
+            let balancers =
+                meanings[1].backends.keys().flat_map(|key| view.objects_owned_by(&key.0));
+            self.items.extend(balancers.map(|it| Item::Balancer(it.id)));
+        }
         Some(self)
     }
 
@@ -213,6 +232,20 @@ impl Scope {
         tasks.order_by_key(|task| task.id);
         tasks
     }
+}
+
+/// Adds a network and its users; `None` if it also affects others.
+fn add_users(view: &View, id: ObjectId, open: &mut Vec<Item>) -> Option<()> {
+    open.push(Item::Network(id));
+    open.extend(view.services_with(Feature::Uses(id)).map(|it| Item::Service(it.id)));
+    open.extend(view.tasks_with(Feature::Uses(id)).map(|it| Item::Service(it.service)));
+    let Some(spec) = view.objects.get(&id).and_then(|it| NetworkSpec::of(&it.spec)) else {
+        return Some(());
+    };
+    let balancers = view.balancers().filter(|it| it.1.network == spec.name.as_str());
+    let is_special =
+        spec.ipv6 || view.is_tenant(&spec.namespace) || spec.name.as_str() == POD_NETWORK;
+    (!is_special && balancers.count() == 0).then_some(())
 }
 
 /// What a change of the meanings affects; `None` if it may affect everything.

@@ -113,7 +113,8 @@ impl Tracker {
         }
         let differences = Differences::between(views, heard)?.with_meanings(view, meanings)?;
         let parts = |scope: &Scope| {
-            if scope.services.is_empty() && scope.balancers.is_empty() {
+            if scope.services.is_empty() && scope.balancers.is_empty() && scope.networks.is_empty()
+            {
                 return <[Topology; 2]>::default();
             }
             [0, 1].map(|at| topology::part(views[at], meanings[at], scope, own, heard[at]))

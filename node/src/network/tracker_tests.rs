@@ -33,6 +33,7 @@ use super::tracker::Tracker;
 use super::{blocked_ports, sample, topology};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1 << 20);
+const SIDE: ObjectId = ObjectId::from_raw(2 << 20);
 pub(crate) const OTHER: NodeId = NodeId::from_raw(2);
 /// The choices for a template with an ingress port.
 pub(crate) const WITH_PORT: usize = 4 * 2 * 4;
@@ -72,6 +73,14 @@ impl Choices {
         let port = |published| Port { protocol: Protocol::Tcp, target: 80, published, mode };
         let ports =
             Vec::from_iter(self.of([None, None, None, Some(0), Some(1), Some(2)]).map(port));
+        if self.of([false, false, true]) {
+            let first = container.program.networks[0].clone();
+            container.program.networks.push(NetworkReference {
+                network: SIDE,
+                name: "side".to_owned(),
+                ..first
+            });
+        }
         TaskTemplate {
             runtime: RuntimeSpec::Container(Box::new(container)),
             ports,
@@ -86,6 +95,22 @@ fn put_network(view: &mut View, is_internal: bool) {
     );
     view.put_object(Object { id: NETWORK, meta: Meta::default(), spec });
     view.set_address(NETWORK, Holder::Last, Some(address(0, 1)));
+}
+
+fn put_side_network(view: &mut View, choices: &mut Choices) {
+    let spec =
+        json!({"Name": choices.of(["side", "bridge"]), "Internal": choices.of([false, true])});
+    view.remove_object(SIDE);
+    view.put_object(Object {
+        id: SIDE,
+        meta: Meta::default(),
+        spec: ObjectSpec::Network(from_value(spec).unwrap()),
+    });
+    view.set_address(
+        SIDE,
+        Holder::Last,
+        choices.of([Some(address(7, 1)), Some(address(8, 1)), None]),
+    );
 }
 
 fn put_service(view: &mut View, app: u16, choices: &mut Choices) {
@@ -243,7 +268,10 @@ pub(crate) fn edit(
         19..24 => put_balancer(view, app, choices),
         36..44 => put_resource(view, app, choices),
         44..46 => put_node(view, choices),
-        46.. => put_replica(view, number, choices),
+        80..83 => put_side_network(view, choices),
+        83..86 => drop(view.remove_object(SIDE)),
+        86.. => view.set_address(SIDE, Holder::Task(task), Some(address(7, number))),
+        46..80 => put_replica(view, number, choices),
         _ => put_task(view, number, choices),
     }
 }
@@ -266,7 +294,7 @@ proptest! {
     #[test]
     fn the_changes_add_up_to_the_whole_topology(
         applications in 0..24_u16,
-        steps in prop::collection::vec(prop::collection::vec((0..80_u8, 0..10_u16, any::<usize>()), 1..4), 1..40),
+        steps in prop::collection::vec(prop::collection::vec((0..90_u8, 0..10_u16, any::<usize>()), 1..4), 1..40),
     ) {
         let (mut view, mut heard) = (cluster(applications), BTreeSet::from([OTHER]));
         let (mut tracker, mut plane) = (Tracker::new(NODE, listen(), read), Topology::default());
@@ -321,6 +349,20 @@ fn a_change_visits_one_application_among_20_and_among_2000() {
         })
     });
     assert_eq!(few, many);
+}
+
+#[test]
+fn a_network_comes_and_goes_without_a_visit_to_other_applications() {
+    let (without, mut tracker) = (cluster(20), Tracker::new(NODE, listen(), |_| None));
+    let mut with = without.clone();
+    put_side_network(&mut with, &mut Choices(0));
+    tracker.advance(Arc::new(without.clone()), [OTHER].into());
+    for views in [[&without, &with], [&with, &without]] {
+        let scope = Differences::between(views, [&BTreeSet::new(); 2]).unwrap().scope(views);
+        assert!(scope.services.is_empty() && scope.balancers.is_empty());
+        let request = tracker.advance(Arc::new(views[1].clone()), [OTHER].into());
+        assert!(matches!(request, Some(Request::Change(_))));
+    }
 }
 
 #[test]

@@ -51,7 +51,8 @@ impl Planner {
     fn routes(&self, view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Option<Routes> {
         let (old, was_heard) = self.last.as_ref()?;
         let views = [&**old, view];
-        let differences = Differences::between(views, [was_heard, heard])?;
+        let differences =
+            Differences::between(views, [was_heard, heard]).filter(|it| !it.has_networks)?;
         for id in differences.tasks.values().flatten() {
             let [before, after] = views.map(|view| {
                 let local = view.tasks.get(id).filter(|it| it.node == Some(own) && it.holds_node());

@@ -222,6 +222,7 @@ pub fn perform(dir: &Path, order: &RecoveryRequest) -> Result<Epoch, RecoverErro
 ///
 /// # Errors
 /// See [`perform`].
+#[cfg(feature = "testing")]
 pub fn perform_on(
     tables: Tables,
     me: NodeId,

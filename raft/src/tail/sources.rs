@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 
 use crate::status::Status;
 
@@ -31,7 +32,7 @@ impl Sources {
         let mut seen = BTreeSet::from([me]);
         let mut all: Vec<NodeId> = (self.0)().into_iter().chain(members).collect();
         all.retain(|node| seen.insert(*node));
-        all.sort_by_key(|node| rank(*node, group));
+        all.order_by_key(|node| rank(*node, group));
         all
     }
 }

@@ -1,5 +1,5 @@
-//! The properties of each command. A new command needs a row here, an arm in the state machine, and one in the
-//! judge of rights. Replicas of all versions must agree on [`Effect::Intent`] and on the charges.
+//! The properties of each command. A new command needs a row here, and an arm in the state machine, the judge of
+//! rights and the audit log. Replicas of all versions must agree on [`Effect::Intent`] and on the charges.
 
 use crate::command::Op;
 use crate::id::{NodeId, ObjectId, ServiceId};

@@ -12,6 +12,7 @@ use rand::prelude::IteratorRandom;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use swarm_model::id::NodeId;
+use swarm_model::ordering::OrderBy as _;
 use tokio::time::Instant;
 
 use super::{Due, FANOUT, Identity, Swim};
@@ -130,7 +131,7 @@ impl Swim {
         absent.retain(|node| self.is_small() || self.rings().is_adjacent(*node));
         // A new node needs connections to the nearest peers anyway.
         if !self.crowd().is_zero() {
-            absent.sort_by_cached_key(|node| self.rings().distance(*node));
+            absent.order_by_key(|node| self.rings().distance(*node));
             absent.truncate(self.announcer.reach());
         }
         for node in absent.into_iter().sample(&mut self.announcer.rng, FANOUT) {

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use swarm_model::backoff::doubled;
 use swarm_model::probe::Probe;
-
 use swarm_runtime::Answer;
 
 /// The interval between the first probes. The interval starts short because most programs start quickly, and
@@ -120,8 +120,7 @@ impl Health {
         let in_start_period = self.last < Duration::from_millis(probe.start_period_ms);
         match (self.state, self.pace) {
             (ProbeState::Starting, Pace::Fast) => {
-                let doubled = PAUSE_FIRST.saturating_mul(1 << self.asked.min(16));
-                doubled.min(start_interval).min(interval)
+                doubled((PAUSE_FIRST, start_interval.min(interval)), self.asked)
             }
             (ProbeState::Starting, Pace::Docker) if in_start_period => start_interval,
             (ProbeState::Starting, Pace::Docker)

@@ -1,6 +1,6 @@
 //! Docker's Engine API, for the `docker` client and compatible tools.
 //!
-//! This crate only translates Docker's requests into native API requests. The native API enforces all rules.
+//! This crate only translates Docker's requests into operations of the native API, which enforce all rules.
 //! Features that swarm lacks cause an error or a warning. `routes` lists the supported routes, and each kind of
 //! object has its own file.
 

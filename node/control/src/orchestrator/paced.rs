@@ -3,6 +3,7 @@
 //! The module `slot` keeps each outdated task as its slot's `old`, and asks for a successor. This module grants or
 //! postpones that request. The module `fallback` replaces the outdated tasks that are lost or drained.
 
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::rollout::{Replacement, RolloutSpec};
 use swarm_model::service::ServiceMode;
 use swarm_model::slot::Slot;
@@ -156,7 +157,7 @@ fn replace<'a>(
         .rev()
         .filter_map(|plan| Some((plan.old.filter(|it| it.stance == Stance::Outdated)?.task, plan)));
     let mut outdated: Vec<_> = outdated.collect();
-    outdated.sort_by_key(|(_, plan)| (is_served(round, plan), plan.keep.is_some()));
+    outdated.order_by_key(|(_, plan)| (is_served(round, plan), plan.keep.is_some()));
     for (old, plan) in outdated {
         let wanted = std::mem::replace(&mut plan.next, Next::Nothing);
         let is_proven = former.is_some_and(|former| is_current(old, former));

@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use swarm_model::ordering::OrderBy as _;
 use swarm_model::service::Service;
 use swarm_model::units::Timestamp;
 use swarm_model::update::{
@@ -353,7 +354,7 @@ fn assign_permits<'a>(
     if service.spec.has_identity() {
         wanting.reverse();
     }
-    wanting.sort_by_key(|slot| slot.plan.is_served());
+    wanting.order_by_key(|slot| slot.plan.is_served());
     let mut fresh = None;
     for PlannedSlot { plan, .. } in wanting {
         if plan.is_served() && fresh.is_none() {

@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, select_ok};
 use rand::seq::SliceRandom as _;
 use swarm_fleet::HubSettings;
 use swarm_link::{ClusterKey, Dialer, Link, Stream};
+use swarm_model::backoff::doubled;
 use swarm_model::node::Role;
 use swarm_model::public_key::PublicKey;
 use swarm_model::view::View;
@@ -155,15 +156,13 @@ pub(super) async fn dial_through(
 
 /// Returns when the hub answers over UDP soon enough to win against TCP.
 pub(super) async fn until_udp(membership: &Membership, key: &ClusterKey) {
-    let mut pause = UDP_AGAIN.0;
-    loop {
-        sleep(pause).await;
+    for failures in 0.. {
+        sleep(doubled(UDP_AGAIN, failures)).await;
         let all = entries(membership);
         let dialing = over_udp(&all, key, membership.hub);
         if let Ok(Ok(dialed)) = timeout(swarm_net::tunnel::HEAD_START, dialing).await {
             return dialed.link.close();
         }
-        pause = (pause * 2).min(UDP_AGAIN.1);
     }
 }
 

@@ -397,12 +397,11 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
     let archive = layout.tar();
     one.load(archive.as_slice()).unwrap();
     let name: Reference = format!("{down}/app:1").parse().unwrap();
-    let found = one.resolve_here(&name).unwrap();
-    assert_eq!((found.digest, found.platforms.len()), (digest, 1));
+    assert_eq!(one.find(&name).unwrap(), digest);
     let peer = Peer { name: "one".to_owned(), images: one };
     let how =
         Pull { sources: vec![Arc::new(peer)], own_name: "other".to_owned(), ..Pull::default() };
-    let pinned = name.pinned(found.digest);
+    let pinned = name.pinned(digest);
     other.pull(&pinned, &how).await.unwrap();
     assert!(is_whole(&other, digest));
     assert_eq!(other.list()[0].source, Some(pinned));

@@ -5,12 +5,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use swarm_model::container::NODE_ADDRESS;
 use swarm_model::id::ObjectId;
+use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::subnet::Subnet;
 use swarm_model::traffic::{NODE_DNS_ADDRESS, POD_NETWORK};
 
 use super::answer::{Answer, Record};
 use super::message::{Question, Wanted};
 use super::records::{DOMAIN, Host, Names};
+use crate::change::new_subnets;
 use crate::guard::Permit;
 use crate::ipv6::Prefix;
 use crate::topology::{Network, Topology};
@@ -64,17 +66,24 @@ impl Zone {
         Self {
             prefix: topology.ipv6.as_ref().map(|ipv6| ipv6.prefix),
             subnets: topology.networks.values().map(|it| it.subnet).collect(),
-            networks: topology.networks.iter().map(|(id, it)| (*id, names(*id, it))).collect(),
+            networks: topology.networks.iter().map(|(id, it)| (*id, names(*id, it))).into_map(),
             members: members(topology),
         }
     }
 
     /// Applies a change. `before` and `after` are the affected part of the topology before and after the change.
     pub(crate) fn change(&mut self, [before, after]: [&Topology; 2]) {
-        for ((id, before), after) in before.networks.iter().zip(after.networks.values()) {
-            let Some((_, names)) = self.networks.get_mut(id) else { continue };
-            let [before, after] = [before, after].map(Names::new);
-            names.replace(&before, after);
+        if let Some(subnets) = new_subnets([before, after]) {
+            self.subnets = subnets;
+            self.networks.retain(|id, _| after.networks.contains_key(id));
+        }
+        for (id, after) in &after.networks {
+            let new = Names::new(after);
+            match before.networks.get(id).zip(self.networks.get_mut(id)) {
+                Some((before, (_, names))) => names.replace(&Names::new(before), new),
+                // A network with IPv6 or of a tenant only comes with a whole topology.
+                None => drop(self.networks.insert(*id, (after.name.to_ascii_lowercase(), new))),
+            }
         }
         members(before).keys().for_each(|address| drop(self.members.remove(address)));
         self.members.extend(members(after));
@@ -216,7 +225,7 @@ fn members(topology: &Topology) -> BTreeMap<Ipv4Addr, Member> {
     for task in topology.tasks.values() {
         let mut networks = task.addresses.keys().filter_map(|id| topology.networks.get(id));
         let mut ordered: Vec<ObjectId> = task.addresses.keys().copied().collect();
-        ordered.sort_by_key(|id| task.order.iter().position(|it| it == id));
+        ordered.order_by_key(|id| task.order.iter().position(|it| it == id));
         let member = Member {
             networks: ordered,
             is_outward: networks.any(|it| !it.is_internal)

@@ -9,6 +9,7 @@ use std::{fmt, io, thread};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use swarm_model::id::NodeId;
+use swarm_model::ordering::IntoMap as _;
 
 use super::advert::{self, Advert};
 use super::election::{Election, INTERVAL, LIFETIME, Output};
@@ -104,7 +105,7 @@ impl Keeper {
             Ok((_, election)) => election.occupant().map_or(Standing::Standby, used_by),
             Err(other) => other.clone(),
         };
-        state.iter().flat_map(|it| &it.seats).map(|(ip, seat)| (*ip, standing(seat))).collect()
+        state.iter().flat_map(|it| &it.seats).map(|(ip, seat)| (*ip, standing(seat))).into_map()
     }
 
     fn run(&self, events: &LinkEvents) {

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use swarm_model::ordering::IntoMap as _;
+
 use super::expression::Expression;
 use super::family::Family;
 use super::jumps::Jumps;
@@ -79,7 +81,7 @@ impl Map {
         fields: &'static [KeyField],
         keys: impl IntoIterator<Item = Vec<u8>>,
     ) -> Self {
-        let elements = keys.into_iter().map(|key| (key, Value::None)).collect();
+        let elements = keys.into_iter().map(|key| (key, Value::None)).into_map();
         Self { key: key_length(fields), fields, value: None, elements }
     }
 

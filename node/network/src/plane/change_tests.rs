@@ -76,6 +76,26 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
     services.retain(|_, it| it.name == "s0" || !it.tasks.is_empty());
     let (name, subnet) = ("shop".to_owned(), "10.0.0.0/24".parse().unwrap());
     let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
+    // A further network comes and goes with each of the first tasks.
+    for (number, &(node, services, _)) in existing().filter(|it| it.0 < 4) {
+        let (id, own) =
+            (ObjectId::from_raw(u128::from(number) + 1), Ipv4Addr::new(10, number, 0, 2));
+        let task =
+            Endpoint { slot: "1".to_owned(), address: own, is_ready: services > 3, hostname: None };
+        let first = network.services.values().next().unwrap().clone();
+        let services = numbered(vec![Service {
+            address: Some([10, number, 0, 3].into()),
+            tasks: vec![task],
+            ..first
+        }]);
+        let (name, subnet) = (format!("n{number}"), format!("10.{number}.0.0/24").parse().unwrap());
+        topology.networks.insert(id, Network { name, subnet, services, ..network });
+        topology.lans.extend((number == 1).then_some(id));
+        match topology.tasks.get_mut(&TaskId::from_raw(number.into())) {
+            Some(task) => drop(task.addresses.insert(id, own)),
+            None => drop(topology.remote.insert(own, NodeId::from_raw(node.into()))),
+        }
+    }
     topology.networks.insert(NETWORK, network);
     topology.ipv6 = Some(Ipv6 { prefix: prefix(), networks: [NETWORK].into() });
     topology.sort();
@@ -164,6 +184,7 @@ fn an_ended_task_touches_as_many_elements_among_20_as_among_2000() {
             };
             let service = all.networks.values_mut().flat_map(|it| it.services.values_mut()).next();
             service.unwrap().tasks = addresses.clone().map(endpoint).collect();
+            all.networks.retain(|id, _| *id == NETWORK);
             all.ports[0].targets = addresses.clone().map(|it| SocketAddrV4::new(it, 80)).collect();
             all.remote = addresses.map(|it| (it, NodeId::from_raw(1))).collect();
             all.sort();
@@ -181,7 +202,7 @@ fn an_ended_task_touches_as_many_elements_among_20_as_among_2000() {
 }
 
 #[test]
-fn other_networks_and_closed_ports_need_the_whole_topology() {
+fn edited_networks_and_closed_ports_need_the_whole_topology() {
     let old = topology(&[]);
     let edits: [fn(&mut Topology); 3] = [
         |it| it.ipv6 = None,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
@@ -101,7 +102,7 @@ impl HostIpv6 {
         ports: impl Iterator<Item = &'a PublishedPort>,
     ) {
         let wanted = ports.filter(|port| self.wants(topology, port));
-        self.wanted = wanted.map(|port| (key(port), port.is_reserved)).collect();
+        self.wanted = wanted.map(|port| (key(port), port.is_reserved)).into_map();
     }
 
     /// Configures the host for the chosen ports, given its current interfaces and settings. `prefix` is the IPv6

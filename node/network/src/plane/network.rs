@@ -14,13 +14,13 @@ use std::os::fd::AsFd as _;
 use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::subnet::Subnet;
 
-use super::entry;
 use super::host_ipv6::{HostIpv6, HostLink};
 use super::host_ports::HostPorts;
-use super::host_routes;
 use super::interface::{GATEWAY, INSIDE, add_address_inside, route_to, set_routes_inside};
 use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
+use super::{entry, host_routes};
+use crate::change::new_subnets;
 use crate::control::TakenPort;
 use crate::device::{PREFIX, record_namespace, task_device};
 use crate::kernel::{
@@ -319,8 +319,15 @@ impl ContainerNetwork {
         ports.all(|port| self.host_ipv6.is_unchanged(part, port))
     }
 
-    /// Updates the rules for a part of the topology that has changed from `before` to `after`.
+    /// Updates the rules for a part of the topology that has changed from `before` to `after`. After an error,
+    /// the whole topology has to be set.
     pub(super) fn change(&mut self, [before, after]: [&Topology; 2]) -> io::Result<()> {
+        if new_subnets([before, after]).is_some() {
+            if !rules::share_chains([before, after]) {
+                return Err(io::ErrorKind::Unsupported.into());
+            }
+            self.set_routes(after)?;
+        }
         self.ipv6.change([before, after], self.interfaces)?;
         let rules = [before, after].map(|part| rules::inside(part, self.interfaces));
         let [before, after] = self.pools.change([before, after], None, rules);

@@ -10,11 +10,13 @@ use std::time::{Duration, Instant};
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use swarm_model::id::NodeId;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::subnet::Subnet;
 
 use super::entry;
 use super::handshake::Step;
 use super::peer::Peer;
+use crate::change::new_subnets;
 use crate::control::{Hello, PeerStatus};
 use crate::frames::{
     Cipher, Credentials, Greeting, Opener, Own, Sealer, Start, Terms, Ticket, addresses,
@@ -197,7 +199,7 @@ impl Peers {
     }
 
     /// Sets the peers. The keys of removed nodes are dropped.
-    fn set_nodes(&self, topology: &Topology) {
+    pub(super) fn set_nodes(&self, topology: &Topology) {
         self.change(|Routes { peers, numbers, entries, issued, order, places, .. }| {
             peers.retain(|node, _| topology.peers.contains_key(node));
             places.clear();
@@ -243,6 +245,9 @@ impl Peers {
                 routes.local.remove(&address);
             }
             routes.add_tasks(after);
+            if let Some(subnets) = new_subnets([before, after]) {
+                routes.subnets = subnets;
+            }
             // Set the nodes' addresses again, because the change may mean that a silent node is back.
             routes
                 .all()
@@ -386,7 +391,7 @@ impl Peers {
         let routes = self.routes();
         let all = || routes.order.iter().filter_map(|number| routes.issued.get(number));
         let used = all().filter(|it| it.is_used());
-        let newest: BTreeMap<NodeId, Instant> = used.map(|it| (it.peer.node, it.at)).collect();
+        let newest: BTreeMap<NodeId, Instant> = used.map(|it| (it.peer.node, it.at)).into_map();
         let end = |old: &Issued| {
             let successor = newest.get(&old.peer.node).filter(|at| old.at + OVERLAP <= **at)?;
             Some((old.ticket.number, *successor + OVERLAP))
@@ -417,7 +422,7 @@ impl Peers {
     }
 
     pub(super) fn status(&self) -> BTreeMap<NodeId, PeerStatus> {
-        self.routes().peers.iter().map(|(node, peer)| (*node, peer.status())).collect()
+        self.routes().peers.iter().map(|(node, peer)| (*node, peer.status())).into_map()
     }
 }
 

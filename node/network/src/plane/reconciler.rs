@@ -4,13 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::ordering::IntoMap as _;
 
 use super::fatal::fail;
 use super::host_forwarding::HostForwarding;
@@ -20,6 +20,7 @@ use super::peers::Peers;
 use super::sweeper::Sweeper;
 use super::watcher::Watcher;
 use crate::Change;
+use crate::change::new_subnets;
 use crate::control::{NO_IPV6, TakenPort};
 use crate::dns::Zone;
 use crate::kernel::{LinkEvents, Wake, Watch, set_docker_rules, wait};
@@ -229,17 +230,21 @@ impl Reconciler {
         let State { network, forwarding, lans, wanted, avoided, problems, .. } = &mut *state;
         let topology = wanted.as_mut()?;
         let had_clients = topology.has_outside_clients();
+        let has_same_nodes = change.keeps_nodes(topology);
         let [before, after] = change.apply_in_parts(topology, avoided);
-        if before.tasks != after.tasks {
+        if before.tasks != after.tasks || new_subnets([&before, &after]).is_some() {
             self.update_lans(lans, topology);
         }
         let (old, mut has_routes) = (before.avoiding(avoided), true);
         if let Some(silent) = silent {
             *avoided = silent;
-        } else if change.has_nodes() {
+        } else if !has_same_nodes {
             self.peers.set(topology);
             network.set_return_routes(topology, &mut |_, done| has_routes &= done.is_ok());
         } else {
+            if change.has_nodes() {
+                self.peers.set_nodes(topology);
+            }
             self.peers.change_tasks([&before, &after], &topology.peers);
         }
         let (before, after) = (old, after.avoiding(avoided));
@@ -331,7 +336,7 @@ impl Reconciler {
             )));
         }
         let networks = wanted.iter().flat_map(|topology| &topology.networks);
-        let subnets = networks.map(|(id, network)| (*id, network.subnet)).collect();
+        let subnets = networks.map(|(id, network)| (*id, network.subnet)).into_map();
         let with_ipv6 = |(id, address): (&ObjectId, &Ipv4Addr)| {
             let topology = wanted.as_ref().filter(|it| it.prefix(*id).is_some())?;
             Some((*address, topology.networks.get(id)?.subnet))

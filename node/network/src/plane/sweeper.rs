@@ -13,13 +13,16 @@ use std::{io, thread};
 use swarm_model::id::NodeId;
 use swarm_model::subnet::Subnet;
 
+use crate::change::new_subnets;
 use crate::ipv6::Prefix;
 use crate::kernel::{Connections, Family, Flows};
-use crate::time::pause;
+use crate::time::{now, pause};
 use crate::topology::Topology;
 
 /// The minimum time between two searches.
 const PAUSE: Duration = Duration::from_millis(200);
+/// A search takes longer on a busy host. The next one waits this many times as long, but at most [`RETRY`].
+const REST: u32 = 20;
 /// The pause after a failed search.
 const RETRY: Duration = Duration::from_secs(2);
 
@@ -65,8 +68,7 @@ impl Sweeper {
         let own = sweeper.clone();
         let work = move || {
             loop {
-                let is_done = own.sweep(&mut both);
-                pause(if is_done { PAUSE } else { RETRY });
+                pause(own.sweep(&mut both));
             }
         };
         thread::Builder::new().name("sweeper".to_owned()).spawn(work)?;
@@ -99,8 +101,12 @@ impl Sweeper {
 
     /// Applies a change in one part of the topology.
     pub(super) fn change(&self, [before, after]: [&Topology; 2]) {
+        let subnets = new_subnets([before, after]);
         let after: BTreeSet<Ipv4Addr> = after.addresses().collect();
         self.update(|state| {
+            if let Some(subnets) = subnets {
+                state.subnets = subnets;
+            }
             let Some(tasks) = &mut state.tasks else { return };
             for ended in before.addresses().filter(|address| !after.contains(address)) {
                 state.has_ended |= tasks.remove(&ended);
@@ -122,12 +128,12 @@ impl Sweeper {
         self.lock().problem.clone()
     }
 
-    /// Waits until a search is due, and performs it. Returns whether it has succeeded.
-    fn sweep(&self, both: &mut [Connections; 2]) -> bool {
+    /// Waits until a search is due, and performs it. Returns the pause before the next one.
+    fn sweep(&self, both: &mut [Connections; 2]) -> Duration {
         let waited = self.due.wait_while(self.lock(), |state| !state.is_due());
         let mut state = waited.unwrap_or_else(PoisonError::into_inner);
         let (has_ended, silent) = (take(&mut state.has_ended), take(&mut state.silent));
-        let prefix = state.prefix;
+        let (prefix, began) = (state.prefix, now());
         drop(state);
         let task = |from: SocketAddr| match from.ip() {
             IpAddr::V4(address) => Some(address),
@@ -145,7 +151,7 @@ impl Sweeper {
         let mut state = self.lock();
         state.has_ended |= has_ended && done.is_err();
         state.problem = done.err().map(|error| format!("delete stale conntrack entries: {error}"));
-        state.problem.is_none()
+        if state.problem.is_some() { RETRY } else { ((now() - began) * REST).clamp(PAUSE, RETRY) }
     }
 }
 

@@ -9,6 +9,7 @@ use swarm_data::data_set::{backup_group, unsaved_slots};
 use swarm_data::holders::{holds, is_in_transfer};
 use swarm_data::origin::Origin;
 use swarm_gate::remote::backups::BackupRun;
+use swarm_model::backoff::doubled;
 use swarm_model::backup::{BackupEdit, BackupMode, BackupPlan, CLUSTER};
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
@@ -199,7 +200,8 @@ fn due(plan: &BackupPlan, progress: &Progress, now: Timestamp) -> Option<Timesta
         (Some((version, at, count)), _) if version == plan.version && at <= now => {
             // Each attempt may stop the tasks.
             let first = if plan.policy.mode == BackupMode::Stop { RETRY * 20 } else { RETRY };
-            next(&plan.policy, at).map(|it| it.min(at.after(first * (1 << (count.min(8) - 1)))))
+            next(&plan.policy, at)
+                .map(|it| it.min(at.after(doubled((first, first * 128), count - 1))))
         }
         (None, Some(at)) if at.since(now) <= AHEAD_MAX => next(&plan.policy, at),
         _ => Some(now),

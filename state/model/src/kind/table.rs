@@ -136,11 +136,6 @@ macro_rules! kinds {
                 match self { $($(Self::$kind(spec) => $spec::labels(spec),)?)* }
             }
 
-            /// The same labels, mutable.
-            pub fn labels_mut(&mut self) -> &mut std::collections::BTreeMap<String, String> {
-                match self { $($(Self::$kind($spec { labels, .. }) => labels,)?)* }
-            }
-
             /// Checks the rules that the types cannot express.
             ///
             /// # Errors

@@ -6,7 +6,6 @@ use swarm_access::resources::{
     ATTACH, AUDIT, BACKUPS, EXEC, FORWARD, IMAGE_DATA, JOIN_TOKENS, Resource, SECRETS, VOLUME_DATA,
 };
 use swarm_access::{Action, Caller};
-use swarm_gate::Pass;
 use swarm_gate::audit::{AuditEntry, AuditLog, AuditResult, Changed, Changes, LOGIN};
 use swarm_model::id::TaskId;
 use swarm_model::percent;
@@ -164,10 +163,8 @@ impl<'a> Recording<'a> {
     fn target(&self) -> Option<String> {
         let mut rest = self.segments().skip_while(|it| !NOUNS.contains(&it.as_str()));
         let reference = rest.nth(1).filter(|it| it != "create" || rest.next().is_some())?;
-        let service = reference.parse::<TaskId>().ok().and_then(|id| {
-            let view = Pass::of_daemon(self.native.gate().clone()).view();
-            Some(view.services.get(&view.tasks.get(&id)?.service)?.spec.name.to_string())
-        });
+        let service =
+            reference.parse::<TaskId>().ok().and_then(|id| self.native.backend().audited_name(id));
         Some(service.unwrap_or(reference))
     }
 

@@ -12,6 +12,7 @@ mod rules;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::job::Run;
+use swarm_model::ordering::IntoMap as _;
 use swarm_model::schedule::Overlap;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
@@ -20,7 +21,6 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
 use self::attempt::{assess, still_there};
-pub use self::end::waits_for;
 use self::end::{end_of, is_gone};
 use super::clock::heard_at;
 use super::placement_request::{PlacementRequest, Seed, Trial};
@@ -31,6 +31,8 @@ use crate::draft::CHANGES_MAX;
 use crate::holds;
 use crate::schedule::{Due, Schedule};
 use crate::scheduler::Wish;
+
+pub use self::end::waits_for;
 
 /// Maximum number of tasks of a run that wait for a node. Without this limit, a job with 100,000 tasks would
 /// create all of them at once as pending tasks.
@@ -47,9 +49,9 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
         return;
     }
     let known: BTreeMap<u64, &Run> =
-        view.runs_of(round.service.id).map(|run| (run.number, run.as_ref())).collect();
+        view.runs_of(round.service.id).map(|run| (run.number, run.as_ref())).into_map();
     let mut active: BTreeMap<u64, Vec<Occupied<'_, 'a>>> =
-        known.values().filter(|run| run.is_active()).map(|run| (run.number, Vec::new())).collect();
+        known.values().filter(|run| run.is_active()).map(|run| (run.number, Vec::new())).into_map();
     let ending = tasks.iter().any(|task| {
         ends_for_next(view, task) || blocks_its_slot(round.facts, task) && has_no_run(view, task)
     });

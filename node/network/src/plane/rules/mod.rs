@@ -15,13 +15,14 @@ mod outside;
 mod outside_ipv6;
 pub(super) mod sandbox;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use swarm_model::port::Protocol;
 
 use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Hook, KeyField, Map, Reply, Value, interface_name};
+use crate::topology::Topology;
 
 pub(super) use balance::Pools;
 pub(super) use blocked_ports::close;
@@ -54,6 +55,19 @@ pub(super) struct Interfaces {
     pub(super) host: u32,
     /// The source address with which the host sees sandboxed containers.
     pub(super) sandbox_source: [u8; 4],
+}
+
+/// Whether the networks of both topologies need the same rules, and thus differ only in elements.
+pub(super) fn share_chains(both: [&Topology; 2]) -> bool {
+    let lengths = |of: &Topology, is_isolated| {
+        BTreeSet::from_iter(
+            of.networks
+                .values()
+                .filter(|it| it.is_isolated == is_isolated)
+                .map(|it| it.subnet.prefix()),
+        )
+    };
+    [false, true].into_iter().all(|it| lengths(both[0], it) == lengths(both[1], it))
 }
 
 /// Collects maps and their elements.
