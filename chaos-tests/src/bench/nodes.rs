@@ -112,7 +112,7 @@ async fn connect(cluster: &Cluster, report: &mut Report) -> Result<()> {
     client
         .post::<Written>(
             "/v1/services/create",
-            &ServiceSpec { mode: ServiceMode::GlobalJob {}, ..clients },
+            &ServiceSpec::new(clients.name, ServiceMode::GlobalJob {}, clients.task_template),
         )
         .await?;
     wait_until("all clients have their answers", PATIENCE, async || {

@@ -105,12 +105,13 @@ fn bare(of: &Topology) -> BTreeMap<ObjectId, (Network, bool)> {
     of.networks.iter().map(|(id, it)| (*id, bare(id, it))).into_map()
 }
 
-/// The networks that come or go; `None` if one of them is edited, or has a local task that stays the same.
+/// The networks that come or go; `None` if one of them is edited, or has IPv6 or an unchanged local task.
 fn exchanged(old: &Topology, new: &Topology) -> Option<Entries<ObjectId, (Network, bool)>> {
     let entries = differing(&bare(old), &bare(new));
     let needs_whole = |(id, entry): &(ObjectId, Option<_>)| {
         let mut members = new.tasks.iter().filter(|it| it.1.addresses.contains_key(id));
         entry.is_some() && old.networks.contains_key(id)
+            || new.prefix(*id).is_some()
             || members.any(|(task, it)| old.tasks.get(task) == Some(it))
     };
     (!entries.iter().any(needs_whole)).then_some(entries)

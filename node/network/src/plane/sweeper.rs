@@ -21,7 +21,7 @@ use crate::topology::Topology;
 
 /// The minimum time between two searches.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A search takes longer on a busy host. The next one waits this many times as long, but at most [`RETRY`].
+/// A search takes longer on a busy host. Unless it is urgent, the next one waits this many times as long.
 const REST: u32 = 20;
 /// The pause after a failed search.
 const RETRY: Duration = Duration::from_secs(2);
@@ -34,8 +34,10 @@ struct State {
     tasks: Option<BTreeSet<Ipv4Addr>>,
     subnets: Vec<Subnet>,
     prefix: Option<Prefix>,
-    /// Whether a task has ended since the last search.
-    has_ended: bool,
+    /// Whether the first search is due.
+    is_new: bool,
+    /// The tasks that have ended since the last search. Their network may be gone, or their address in use again.
+    ended: BTreeSet<Ipv4Addr>,
     /// The addresses of tasks whose nodes have stopped answering. The next search has to cover these addresses.
     silent: BTreeSet<Ipv4Addr>,
     problem: Option<String>,
@@ -48,7 +50,13 @@ impl State {
     }
 
     fn is_due(&self) -> bool {
-        self.has_ended || !self.silent.is_empty()
+        self.is_new || !self.ended.is_empty() || !self.silent.is_empty()
+    }
+
+    /// Whether stale entries lead to a silent node, or to a new task.
+    fn is_urgent(&self) -> bool {
+        !self.silent.is_empty()
+            || self.tasks.as_ref().is_some_and(|tasks| !tasks.is_disjoint(&self.ended))
     }
 }
 
@@ -68,7 +76,9 @@ impl Sweeper {
         let own = sweeper.clone();
         let work = move || {
             loop {
-                pause(own.sweep(&mut both));
+                let rest = own.sweep(&mut both).saturating_sub(PAUSE);
+                pause(PAUSE);
+                drop(own.due.wait_timeout_while(own.lock(), rest, |state| !state.is_urgent()));
             }
         };
         thread::Builder::new().name("sweeper".to_owned()).spawn(work)?;
@@ -92,7 +102,8 @@ impl Sweeper {
     pub(super) fn set(&self, topology: &Topology) {
         let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
         self.update(|state| {
-            state.has_ended |= state.tasks.as_ref().is_none_or(|old| !old.is_subset(&tasks));
+            state.is_new |= state.tasks.is_none();
+            state.ended.extend(state.tasks.iter().flat_map(|old| old.difference(&tasks)));
             state.tasks = Some(tasks);
             state.subnets = topology.networks.values().map(|network| network.subnet).collect();
             state.prefix = topology.ipv6.as_ref().map(|ipv6| ipv6.prefix);
@@ -109,7 +120,7 @@ impl Sweeper {
             }
             let Some(tasks) = &mut state.tasks else { return };
             for ended in before.addresses().filter(|address| !after.contains(address)) {
-                state.has_ended |= tasks.remove(&ended);
+                state.ended.extend(tasks.take(&ended));
             }
             tasks.extend(after);
         });
@@ -132,7 +143,8 @@ impl Sweeper {
     fn sweep(&self, both: &mut [Connections; 2]) -> Duration {
         let waited = self.due.wait_while(self.lock(), |state| !state.is_due());
         let mut state = waited.unwrap_or_else(PoisonError::into_inner);
-        let (has_ended, silent) = (take(&mut state.has_ended), take(&mut state.silent));
+        let (is_new, ended, silent) =
+            (take(&mut state.is_new), take(&mut state.ended), take(&mut state.silent));
         let (prefix, began) = (state.prefix, now());
         drop(state);
         let task = |from: SocketAddr| match from.ip() {
@@ -140,16 +152,25 @@ impl Sweeper {
             IpAddr::V6(address) => prefix?.ipv4(address),
         };
         let is_silent = |from| task(from).is_some_and(|task| silent.contains(&task));
-        let is_gone = |from| task(from).is_some_and(|task| self.lock().is_gone(task));
+        let is_gone = |from| {
+            task(from).is_some_and(|task| ended.contains(&task) || self.lock().is_gone(task))
+        };
         let mut families = both.iter_mut().take(if prefix.is_some() { 2 } else { 1 });
         let done = families.try_for_each(|connections| {
             if !silent.is_empty() {
                 connections.forget(Flows::Unanswered, &is_silent)?;
             }
-            if has_ended { connections.forget(Flows::Datagrams, &is_gone) } else { Ok(()) }
+            if is_new || !ended.is_empty() {
+                connections.forget(Flows::Datagrams, &is_gone)
+            } else {
+                Ok(())
+            }
         });
         let mut state = self.lock();
-        state.has_ended |= has_ended && done.is_err();
+        if done.is_err() {
+            state.is_new |= is_new;
+            state.ended.extend(ended);
+        }
         state.problem = done.err().map(|error| format!("delete stale conntrack entries: {error}"));
         if state.problem.is_some() { RETRY } else { ((now() - began) * REST).clamp(PAUSE, RETRY) }
     }
@@ -166,7 +187,10 @@ mod tests {
             Topology { remote: remote.collect(), ..Topology::default() }
         };
         let sweeper = Sweeper::default();
-        let is_due = || take(&mut sweeper.lock().has_ended);
+        let is_due = || {
+            let mut state = sweeper.lock();
+            take(&mut state.is_new) | !take(&mut state.ended).is_empty()
+        };
         sweeper.set(&with(&[1, 2]));
         assert!(is_due(), "the first topology causes a search");
         sweeper.set(&with(&[1, 2, 3]));
@@ -177,6 +201,9 @@ mod tests {
         sweeper.set(&with(&[1, 3, 4]));
         assert!(!is_due());
         sweeper.set(&with(&[1, 3]));
-        assert!(is_due());
+        assert!(!sweeper.lock().is_urgent());
+        sweeper.change([&with(&[]), &with(&[4])]);
+        assert!(sweeper.lock().is_urgent(), "a new task must not inherit the flows of its address");
+        assert_eq!(sweeper.lock().ended, [Ipv4Addr::new(10, 0, 0, 4)].into());
     }
 }
