@@ -76,30 +76,38 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
     services.retain(|_, it| it.name == "s0" || !it.tasks.is_empty());
     let (name, subnet) = ("shop".to_owned(), "10.0.0.0/24".parse().unwrap());
     let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
-    // A further network comes and goes with each of the first tasks.
-    for (number, &(node, services, _)) in existing().filter(|it| it.0 < 4) {
-        let (id, own) =
-            (ObjectId::from_raw(u128::from(number) + 1), Ipv4Addr::new(10, number, 0, 2));
-        let task =
-            Endpoint { slot: "1".to_owned(), address: own, is_ready: services > 3, hostname: None };
-        let first = network.services.values().next().unwrap().clone();
-        let services = numbered(vec![Service {
-            address: Some([10, number, 0, 3].into()),
-            tasks: vec![task],
-            ..first
-        }]);
-        let (name, subnet) = (format!("n{number}"), format!("10.{number}.0.0/24").parse().unwrap());
-        topology.networks.insert(id, Network { name, subnet, services, ..network });
-        topology.lans.extend((number == 1).then_some(id));
-        match topology.tasks.get_mut(&TaskId::from_raw(number.into())) {
-            Some(task) => drop(task.addresses.insert(id, own)),
-            None => drop(topology.remote.insert(own, NodeId::from_raw(node.into()))),
-        }
+    for (number, task) in existing().filter(|it| it.0 < 4) {
+        add_own_network(&mut topology, &network, number, *task);
     }
     topology.networks.insert(NETWORK, network);
     topology.ipv6 = Some(Ipv6 { prefix: prefix(), networks: [NETWORK].into() });
     topology.sort();
     topology
+}
+
+/// Adds a network like `network` that comes and goes with one task.
+fn add_own_network(
+    topology: &mut Topology,
+    network: &Network,
+    number: u8,
+    (node, services, _): (u8, u8, bool),
+) {
+    let (id, own) = (ObjectId::from_raw(u128::from(number) + 1), Ipv4Addr::new(10, number, 0, 2));
+    let task =
+        Endpoint { slot: "1".to_owned(), address: own, is_ready: services > 3, hostname: None };
+    let first = network.services.values().next().unwrap().clone();
+    let services = numbered(vec![Service {
+        address: Some([10, number, 0, 3].into()),
+        tasks: vec![task],
+        ..first
+    }]);
+    let (name, subnet) = (format!("n{number}"), format!("10.{number}.0.0/24").parse().unwrap());
+    topology.networks.insert(id, Network { name, subnet, services, ..*network });
+    topology.lans.extend((number == 1).then_some(id));
+    match topology.tasks.get_mut(&TaskId::from_raw(number.into())) {
+        Some(task) => drop(task.addresses.insert(id, own)),
+        None => drop(topology.remote.insert(own, NodeId::from_raw(node.into()))),
+    }
 }
 
 /// The maps, with the tasks of each front end sorted: their order does not matter.
