@@ -301,7 +301,7 @@ fn entry(
     let address = view.addresses.get(&(network, Holder::Service(service.id)));
     let endpoint = service.spec.endpoint;
     let member = |task: &Arc<Task>| {
-        let address = *view.addresses.get(&(network, Holder::Task(task.id)))?;
+        let (_, address) = addresses(view, task).find(|it| it.0 == network)?;
         let is_ready = takes_connections(task, own, heard);
         task.status.runs().then(|| Endpoint {
             slot: task.slot.to_string(),
