@@ -59,11 +59,12 @@ pub fn incarnation(network: &str) -> Option<u64> {
     fs::metadata(path(network)).ok().map(|it| it.ino())
 }
 
-/// Accepts the connections to all ports of all virtual addresses. The call blocks, but the listener does not.
+/// Accepts the connections to all ports of all virtual addresses. Returns the listener with the [`incarnation`]
+/// that it is in, which may be newer than the last one seen. The call blocks, but the listener does not.
 ///
 /// # Errors
 /// When the containers' network with this name does not exist, or the kernel refuses the rule.
-pub fn listen(network: &str) -> io::Result<TcpListener> {
+pub fn listen(network: &str) -> io::Result<(u64, TcpListener)> {
     let [high, low] = PROXY.port().to_be_bytes();
     let redirect = vec![
         Expression::Read { what: Field::Destination, at: 0 },
@@ -76,11 +77,13 @@ pub fn listen(network: &str) -> io::Result<TcpListener> {
     let name = "sites".to_owned();
     let chain =
         Chain { name: name.clone(), hook: Some(Hook::PreroutingNat), rules: vec![redirect] };
-    within(File::open(path(network))?, || {
+    let network = File::open(path(network))?;
+    let incarnation = network.metadata()?.ino();
+    within(network, || {
         Table::here(name)?.set(Firewall { maps: [].into(), chains: vec![chain] })?;
         let listener = TcpListener::bind(PROXY)?;
         listener.set_nonblocking(true)?;
-        Ok(listener)
+        Ok((incarnation, listener))
     })
 }
 

@@ -91,7 +91,7 @@ impl Proxy<'_> {
         if let Some(now) = sites::incarnation(&network)
             && self.listener.as_ref().is_none_or(|it| it.0 != now)
         {
-            let listener = spawn_blocking(move || sites::listen(&network)).await??;
+            let (now, listener) = spawn_blocking(move || sites::listen(&network)).await??;
             self.listener = Some((now, TcpListener::from_std(listener)?));
         }
         Ok(())
