@@ -200,13 +200,18 @@ impl<W: Wire> Forwarder<W> {
 
     /// Sends advertisements of floating addresses. The election copes with lost frames.
     pub(super) fn advertise(&self, peer: &Peer, content: &[u8]) {
-        peer.note_use();
+        self.keep_key_fresh(peer);
         if let (Some(sealer), mut frame) = (peer.sealer(), Vec::new()) {
             sealer.seal([content, &[]], &mut frame);
             self.wire.send_message(peer.place(), &frame, false).ok();
         } else if peer.hold(None, content) {
             self.paths.check();
         }
+    }
+
+    /// Counts traffic that causes no check of the path as a use of the key.
+    fn keep_key_fresh(&self, peer: &Peer) {
+        peer.note_use();
         if peer.needs_key() && !peer.handshake().is_running() {
             self.paths.note_packet();
         }
@@ -299,6 +304,8 @@ impl<W: Wire> Forwarder<W> {
             });
             match placed {
                 Some((counter, content, next)) => {
+                    // The receiver replaces an old key too, since its thief would not.
+                    self.keep_key_fresh(peer);
                     if next != place {
                         joined.finish(&mut |header, packet| self.wire.give(place, &header, packet));
                         place = next;

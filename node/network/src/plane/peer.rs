@@ -17,6 +17,7 @@ use crate::control::{KEY_LIFETIME, PeerStatus};
 use crate::frames::{Sealer, Ticket};
 use crate::kernel::TUN_HEADER;
 use crate::time::now;
+use crate::topology::Identity;
 
 /// A frame counts as large if it is within this many bytes of the path's limit, or if it exceeds [`path::LEAST`].
 const NEARLY: usize = 64;
@@ -40,6 +41,8 @@ struct Sealers {
     since: Option<Instant>,
     /// Whether a new key is needed even without a packet.
     is_due: bool,
+    /// Whether the node has started again since then, so that an older copy of it may hold the key.
+    is_outdated: bool,
     held: Vec<Held>,
 }
 
@@ -75,7 +78,7 @@ pub(super) struct Peer {
     pub(super) refused: AtomicU64,
     is_metered: AtomicBool,
     handshake: Mutex<Handshake>,
-    /// Whether a packet was addressed to the node since the last key was installed.
+    /// Whether a packet went to or came from the node since the last key was installed.
     is_used: AtomicBool,
     /// Whether the daemon was asked for a new key.
     has_asked: AtomicBool,
@@ -128,7 +131,13 @@ impl Peer {
         self.is_metered.store(is_metered, Ordering::Relaxed);
     }
 
-    /// Records that a packet is addressed to the node.
+    /// Takes the node's key and start number from the cluster state.
+    pub(super) fn set_identity(&self, identity: Option<Identity>) {
+        let before = std::mem::replace(&mut self.handshake().identity, identity);
+        lock(&self.sealers).is_outdated |= before != identity;
+    }
+
+    /// Records that a packet goes to or comes from the node.
     pub(super) fn note_use(&self) {
         self.is_used.store(true, Ordering::Relaxed);
     }
@@ -172,7 +181,8 @@ impl Peer {
             (true, true) => REKEY_PAUSE,
             (true, false) | (false, true) => KEY_LIFETIME,
         };
-        lock(&self.sealers).since.is_none_or(|since| now() >= since + lifetime)
+        let sealers = lock(&self.sealers);
+        sealers.is_outdated || sealers.since.is_none_or(|since| now() >= since + lifetime)
     }
 
     /// Whether the daemon has to be asked for a new key now.
@@ -228,6 +238,7 @@ impl Peer {
         let mut sealers = lock(&self.sealers);
         let Some(next) = sealers.next.take() else { return };
         (sealers.current, sealers.since, sealers.is_due) = (Some(next), Some(now()), false);
+        sealers.is_outdated = false;
         drop(sealers);
         self.is_used.store(false, Ordering::Relaxed);
         self.handshake().end();

@@ -206,7 +206,7 @@ impl Peers {
             for (node, place) in &topology.peers {
                 let peer = peers.entry(*node).or_insert_with(|| Arc::new(Peer::new(*node, *place)));
                 peer.set_metered(topology.metered.contains(node));
-                peer.handshake().identity = topology.identities.get(node).copied();
+                peer.set_identity(topology.identities.get(node).copied());
                 peer.expect_at(*place);
                 if topology.peers.len() <= FEW_PEERS && !peer.has_key() {
                     peer.request_key();

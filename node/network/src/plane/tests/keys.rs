@@ -78,6 +78,22 @@ fn a_restarted_node_that_only_receives_loses_one_packet() {
 }
 
 #[test]
+fn a_receiver_replaces_the_key_of_an_earlier_start_even_if_its_holder_does_not_ask() {
+    let mut cluster = Cluster::among(1, 200);
+    cluster.run(SECOND, SECOND);
+    let peer = cluster.nodes[0].peers.routes().peers[&id(1)].clone();
+    // A new key has not been used yet.
+    peer.request_key();
+    cluster.nodes[0].paths.check();
+    cluster.run_until(now() + MINUTE);
+    peer.set_identity(Some((identity(1).0, 2)));
+    assert!(!peer.needs_key(), "nodes that do not talk need no key");
+    cluster.send(1, 0, false);
+    cluster.run_until(now() + SECOND);
+    assert!(cluster.status(0, 1).wants_key, "the old copy's answer is refused");
+}
+
+#[test]
 fn the_daemons_exchange_the_first_keys_if_only_the_mesh_passes() {
     let mut cluster = Cluster::among(1, 200);
     cluster.begin(Fault::OnlyQuic, 0);
