@@ -59,10 +59,7 @@ impl Read {
         let asked = wanted == Some(true);
         let stale = asked || api.barrier().await.is_err();
         if stale && wanted == Some(false) {
-            return Err(ApiError::no_quorum(format!(
-                "no quorum: {}; with stale=true, this node answers from its own copy",
-                api.standing()
-            )));
+            return Err(ApiError::no_quorum(format!("no quorum: {}", api.standing())));
         }
         let silent = if stale { api.backend.consensus().leader_silent } else { None };
         // A read that asked for stale data has not contacted a majority. For such a read, the quorum counts as
