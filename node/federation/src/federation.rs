@@ -1,7 +1,6 @@
-//! What all parts of a hub or site share. It knows none of them: `wiring` starts them.
+//! What all parts of a hub or site share. It knows only their memories: `wiring` starts them.
 
-use std::any::Any;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures::FutureExt as _;
 use swarm_fleet::{Changed, Hub};
@@ -12,6 +11,8 @@ use swarm_model::record::RecordEdit;
 use swarm_net::task::TaskGroup;
 
 use crate::error::Error;
+use crate::lock::lock;
+use crate::memory::Memory;
 
 /// The node, the typed index of its records, and the state that the parts keep in memory. Cheap to clone.
 #[derive(Clone)]
@@ -20,7 +21,8 @@ pub struct Federation(Arc<Shared>);
 struct Shared {
     host: Host,
     tasks: TaskGroup,
-    parts: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
+    index: Mutex<Index>,
+    memory: Memory,
 }
 
 #[derive(Default)]
@@ -34,12 +36,16 @@ struct Index {
 impl Federation {
     /// Starts nothing.
     pub fn new(host: Host, tasks: TaskGroup) -> Self {
-        Self(Arc::new(Shared { host, tasks, parts: Mutex::default() }))
+        Self(Arc::new(Shared { host, tasks, index: Mutex::default(), memory: Memory::default() }))
     }
 
     /// The node, with its unfiltered state. Other crates get the answers in `queries`.
     pub(crate) fn host(&self) -> &Host {
         &self.0.host
+    }
+
+    pub(crate) fn memory(&self) -> &Memory {
+        &self.0.memory
     }
 
     /// The owner of spawned tasks.
@@ -53,20 +59,9 @@ impl Federation {
         self.tasks().spawn(name, work.map(drop));
     }
 
-    /// This node's only value of the type `T`, which the first call creates.
-    pub(crate) fn part<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
-        let mut parts = lock(&self.0.parts);
-        parts.iter().find_map(|it| it.clone().downcast().ok()).unwrap_or_else(|| {
-            let part = Arc::<T>::default();
-            parts.push(part.clone());
-            part
-        })
-    }
-
     /// The sites and fleets in this node's newest view.
     pub fn hub(&self) -> Arc<Hub> {
-        let index = self.part::<Mutex<Index>>();
-        let mut index = lock(&index);
+        let mut index = lock(&self.0.index);
         let view = self.host().view();
         if index.revision.replace(view.revision) != Some(view.revision) {
             let changed = Arc::make_mut(&mut index.hub).advance(&view);
@@ -79,7 +74,7 @@ impl Federation {
     /// The sites whose targets may have changed since the last call. Only the hub's sender calls it.
     pub(crate) fn take_changes(&self) -> Changed {
         self.hub();
-        std::mem::take(&mut lock(&self.part::<Mutex<Index>>()).changed)
+        std::mem::take(&mut lock(&self.0.index).changed)
     }
 
     /// Checks that this node is a manager.
@@ -115,8 +110,4 @@ impl std::fmt::Debug for Federation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Federation")
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,6 +12,8 @@ mod federation;
 mod handlers;
 pub mod hub;
 pub mod link;
+mod lock;
+mod memory;
 mod queries;
 pub mod site;
 pub mod tenants;

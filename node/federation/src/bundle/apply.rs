@@ -11,7 +11,6 @@ use swarm_fleet::agent::Fault;
 use swarm_fleet::render::{Content, Format};
 use swarm_images::{BlobSizes, Held, Upstream};
 use swarm_model::access::hub::HubTerms;
-use tokio::sync::Mutex;
 
 use super::envelope::{Envelope, FILE_BYTES_MAX, too_new};
 use super::index::{Delivered, Delivery, Index, KIND};
@@ -35,10 +34,6 @@ pub struct BundleCheck {
     pub releases: BTreeMap<String, u64>,
 }
 
-/// Held while this node applies a bundle.
-#[derive(Default)]
-struct Turn(Mutex<()>);
-
 /// Applies the bundle in `body`: the length of the index in four bytes, the index, and the wanted blobs, each
 /// after its digest in hexadecimal. A dry run needs only the index.
 ///
@@ -49,8 +44,7 @@ pub async fn apply(
     mut body: Box<dyn Read + Send>,
     is_dry: bool,
 ) -> Result<BundleCheck, Error> {
-    let turn = fed.part::<Turn>();
-    let _turn = turn.0.lock().await;
+    let _turn = fed.memory().bundle.lock().await;
     let (file, mut body) = Blocking::Threads.run(move || (read_index(&mut body), body)).await;
     let (offered, delivery) = open(fed, &file?).await?;
     let mut wanted = BlobSizes::new();

@@ -2,7 +2,6 @@
 //! left to the API.
 
 use std::io;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use swarm_access::{Caller, FromHub, Rights};
@@ -22,9 +21,6 @@ const NAME_BYTES_MAX: usize = 512;
 /// Time limit for the beginning of a stream.
 const OPENING: Duration = Duration::from_secs(20);
 const QUEUE: usize = 16;
-
-#[derive(Default)]
-struct Arrivals(OnceLock<mpsc::Sender<(Caller, Stream)>>);
 
 /// The holder of `rights` as `site` gets to know it; `None` without such a site, or without any right there.
 pub fn user_on(federation: &Federation, rights: &Rights, site: &Name) -> Option<HubUser> {
@@ -51,7 +47,7 @@ pub async fn open(federation: &Federation, site: &Name, user: &HubUser) -> io::R
 /// The streams that the hub opens to this node. Only the first call gets them.
 pub fn arrivals(federation: &Federation) -> mpsc::Receiver<(Caller, Stream)> {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    federation.part::<Arrivals>().0.get_or_init(|| sender);
+    federation.memory().commands.get_or_init(|| sender);
     receiver
 }
 
@@ -63,7 +59,7 @@ pub(crate) async fn arrive(federation: &Federation, mut stream: Stream) {
     let is_plain =
         |it: &HubUser| it.name.len() <= NAME_BYTES_MAX && !it.name.contains(char::is_control);
     let user = serde_json::from_slice(&first).ok().filter(is_plain);
-    if let Some((user, queue)) = user.zip(federation.part::<Arrivals>().0.get()) {
+    if let Some((user, queue)) = user.zip(federation.memory().commands.get()) {
         queue.send((Caller::Hub(FromHub::Command(user).into()), stream)).await.ok();
     }
 }

@@ -17,8 +17,8 @@ use swarm_model::view::View;
 use swarm_network::sites;
 use tokio::net::TcpStream;
 
-use super::catalog::Catalog;
 use super::limit::{Limit, Share};
+use super::memory::Catalog;
 use super::messages::{Call, MESSAGE_BYTES_MAX, accepted, answer, in_time, refusal};
 use super::tunnel;
 use crate::federation::Federation;

@@ -1,44 +1,23 @@
 //! What this site exports and imports, from its own records. Each node can read it without a leader.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use swarm_fleet::FleetId;
 use swarm_gate::networks::is_internal;
 use swarm_model::id::{NodeId, TaskId};
-use swarm_model::meta::Revision;
 use swarm_model::namespace::Namespace;
 use swarm_model::view::View;
 
+use super::memory::{Catalog, Entry};
 use super::messages::Call;
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
 use crate::link::Membership;
+use crate::lock::lock;
 use crate::site::{Home, records};
 use crate::tenants;
 
-#[derive(Debug, Default)]
-pub(super) struct Catalog {
-    revision: Revision,
-    /// The name of this site.
-    pub(super) site: String,
-    /// The longest name first.
-    entries: Vec<Entry>,
-}
-
-/// A service that the tasks of one namespace may call.
-#[derive(Debug)]
-struct Entry {
-    fleet: FleetId,
-    service: String,
-    /// The fleet's namespace on this site.
-    namespace: Namespace,
-    /// Where the service is, if this site exports it.
-    home: Option<Home>,
-}
-
 impl Catalog {
     pub(super) fn of(fed: &Federation) -> Arc<Self> {
-        let (view, cached) = (fed.host().view(), fed.part::<Mutex<Arc<Self>>>());
-        let mut cached = lock(&cached);
+        let (view, mut cached) = (fed.host().view(), lock(&fed.memory().exports.catalog));
         if cached.revision != view.revision {
             *cached = Arc::new(Self::read(&view));
         }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use super::messages::refusal;
-use crate::federation::lock;
+use crate::lock::lock;
 
 /// The open connections, in all and by user.
 #[derive(Debug, Clone, Default)]

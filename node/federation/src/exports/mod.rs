@@ -11,6 +11,7 @@ mod backends;
 mod catalog;
 mod inbound;
 mod limit;
+mod memory;
 mod messages;
 mod outbound;
 mod proxy;
@@ -19,6 +20,7 @@ mod tunnel;
 
 pub(crate) use self::backends::run as run_backends;
 pub(crate) use self::inbound::serve;
+pub(crate) use self::memory::Memory;
 pub(crate) use self::outbound::run as run_outbound;
 pub(crate) use self::proxy::run as run_proxy;
 pub(crate) use self::relay::relay;

@@ -8,8 +8,8 @@ use swarm_link::{Kind, Stream, tls};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::public_key::PublicKey;
 
-use super::catalog::Catalog;
 use super::limit::{Limit, Share};
+use super::memory::Catalog;
 use super::messages::{Call, MESSAGE_BYTES_MAX, Peer, accepted, answer, in_time, refusal};
 use crate::federation::Federation;
 use crate::link::Links;

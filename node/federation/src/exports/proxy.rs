@@ -22,11 +22,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::addresses::Addresses;
-use super::catalog::{Catalog, home_of};
+use super::catalog::home_of;
 use super::limit::Limit;
+use super::memory::Catalog;
 use super::messages::{Call, in_time, refusal};
 use super::{backends, outbound, tunnel};
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
+use crate::lock::lock;
 
 /// The connections of this node's containers.
 const CONNECTIONS_MAX: usize = 512;
@@ -40,10 +42,6 @@ struct Proxy<'a> {
     addresses: BTreeMap<Namespace, Addresses>,
     limit: Limit,
 }
-
-/// When a failed call was last logged.
-#[derive(Default)]
-struct LastWarning(std::sync::Mutex<Option<Instant>>);
 
 /// Runs on each node.
 pub(crate) async fn run(fed: Federation) {
@@ -185,8 +183,7 @@ async fn dial(fed: &Federation, from: TaskId, call: &Call) -> io::Result<Stream>
 
 /// Logs at most one failure a second, since containers can cause any number of them.
 fn warn(fed: &Federation, name: &str, error: &io::Error) {
-    let last = fed.part::<LastWarning>();
-    let mut last = lock(&last.0);
+    let mut last = lock(&fed.memory().exports.warned);
     if last.is_none_or(|it| it.elapsed() >= PAUSE) {
         *last = Some(Instant::now());
         tracing::warn!(name, %error, "a container cannot reach an exported service");

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -13,9 +12,11 @@ use swarm_model::fnv;
 use swarm_model::name::Name;
 use tokio::time::{Instant, timeout};
 
+use super::memory::{Rank, Rankings};
 use super::messages::{Call, MESSAGE_BYTES_MAX, Peer, accepted, answer, in_time, refusal};
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
 use crate::link::Links;
+use crate::lock::lock;
 
 /// How long a ranking of the sites is used. Making one visits all sites.
 const RANKED_FOR: Duration = Duration::from_secs(2);
@@ -27,16 +28,6 @@ const PATIENCE: Duration = Duration::from_secs(4);
 const STEP_MS: u64 = 10;
 /// The sites of a fleet that one call may try.
 const CANDIDATES_MAX: usize = 16;
-
-/// Lower is better: whether the fleet is unhealthy on the site, and the step of the round trip.
-type Rank = (bool, u64);
-type Ranking = (Instant, Vec<(Rank, Name)>);
-
-#[derive(Default)]
-struct Rankings {
-    by_service: BTreeMap<(FleetId, String), Ranking>,
-    silent: BTreeMap<Name, Instant>,
-}
 
 /// A permitted call.
 struct Route {
@@ -92,7 +83,7 @@ async fn open(fed: &Federation, caller: &Name, stream: &mut Stream) -> io::Resul
             Ok(Err(error)) if call.site.is_some() => last = error,
             Ok(Err(_)) => last = refusal("no site has a ready task that listens on this port"),
             Err(_late) => {
-                lock(&fed.part::<Mutex<Rankings>>()).silent.insert(route.exporter, Instant::now());
+                lock(&fed.memory().exports.rankings).silent.insert(route.exporter, Instant::now());
             }
         }
     }
@@ -101,8 +92,8 @@ async fn open(fed: &Federation, caller: &Name, stream: &mut Stream) -> io::Resul
 
 /// The permitted routes of a call, the best first.
 fn routes(fed: &Federation, caller: &Name, call: &Call) -> Vec<Route> {
-    let (hub, rankings) = (fed.hub(), fed.part::<Mutex<Rankings>>());
-    let Rankings { by_service, silent } = &mut *lock(&rankings);
+    let hub = fed.hub();
+    let Rankings { by_service, silent } = &mut *lock(&fed.memory().exports.rankings);
     by_service.retain(|_, (made, sites)| made.elapsed() < RANKED_FOR && !sites.is_empty());
     silent.retain(|_, since| since.elapsed() < AVOIDED_FOR);
     let mut routes = BTreeMap::new();

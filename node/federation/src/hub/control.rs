@@ -1,74 +1,38 @@
 //! The hub's end of a site's streams: targets go down, summaries come up, and content is fetched. An idle stream
 //! has no timer, and wakes only when its site's target may have changed.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ring::digest::{SHA256, digest};
 use swarm_fleet::exchange::{Down, Fetch, Fetched, UP_BYTES_MAX, Up};
 use swarm_link::{Stream, decode, encode};
 use swarm_model::name::Name;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::timeout;
 
+use super::allowance::Slot;
 use super::content::content;
 use super::reports;
 use crate::error::Error;
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
+use crate::lock::lock;
 
-/// How many messages or fetches of a site are served without a pause.
-const BURST: u32 = 64;
 const MESSAGE_PAUSE: Duration = Duration::from_millis(500);
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 /// Enough for the largest release at 16 kbit/s.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// What a manager keeps for a site. It outlasts the site's streams, so a new stream has no new allowance.
-#[derive(Default)]
-struct Slot {
-    changed: watch::Sender<()>,
-    messages: Pace,
-    fetches: Pace,
-    blobs: Pace,
-}
-
-type Slots = Mutex<BTreeMap<Name, Arc<Slot>>>;
-
-/// The time at which a site has its whole allowance again.
-#[derive(Default)]
-struct Pace(Mutex<Option<Instant>>);
-
-impl Pace {
-    async fn wait(&self, pause: Duration) {
-        while let Some(turn) = self.take(pause) {
-            Box::pin(sleep_until(turn)).await;
-        }
-    }
-
-    /// Takes a turn, or returns the time of the next one.
-    fn take(&self, pause: Duration) -> Option<Instant> {
-        let (mut rested, now) = (lock(&self.0), Instant::now());
-        let next = rested.unwrap_or(now).max(now) + pause;
-        if next > now + pause * BURST {
-            return Some(next - pause * BURST);
-        }
-        *rested = Some(next);
-        None
-    }
-}
-
 fn slot(fed: &Federation, site: &Name) -> Arc<Slot> {
-    lock(&fed.part::<Slots>()).entry(site.clone()).or_default().clone()
+    lock(&fed.memory().hub.slots).entry(site.clone()).or_default().clone()
 }
 
 /// Wakes the streams of the sites whose targets may have changed.
 pub(super) async fn announce(fed: &Federation) {
-    let (mut views, slots) = (fed.host().views(), fed.part::<Slots>());
+    let (mut views, slots) = (fed.host().views(), &fed.memory().hub.slots);
     while views.changed().await.is_ok() {
         let (changed, hub) = (fed.take_changes(), fed.hub());
-        let mut slots = lock(&slots);
+        let mut slots = lock(slots);
         let sites = if changed.all { slots.keys().cloned().collect() } else { changed.sites };
         for site in &sites {
             let Some(slot) = slots.get(site) else { continue };

@@ -6,7 +6,8 @@ use swarm_fleet::Reconciler;
 use tokio::sync::broadcast::error::TryRecvError;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::reports::{self, Table};
+use super::memory::Table;
+use super::reports;
 use crate::federation::Federation;
 use crate::link::Links;
 
@@ -19,7 +20,7 @@ pub(crate) async fn lead(fed: Federation) {
     let mut events = Links::of(&fed).events();
     loop {
         ticks.tick().await;
-        let snapshot = reports::reports(&fed);
+        let snapshot = reports(&fed);
         loop {
             match events.try_recv() {
                 Ok(site) => reconciler.touch(&site),

@@ -3,37 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use serde::{Deserialize, Serialize};
 use swarm_fleet::{Hub, Reports, Summary};
 use swarm_model::name::Name;
 use swarm_model::units::Timestamp;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 
+use super::memory::{Report, Table};
 use crate::federation::Federation;
 use crate::link::Links;
-
-/// A summary as managers share and save it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Report {
-    summary: Arc<Summary>,
-    /// Distinguishes the site from a removed one of the same name.
-    joined: Timestamp,
-    /// Orders the reports of one site. It follows the clock, but never falls.
-    stamp: u64,
-    /// The last contact.
-    seen: Timestamp,
-    /// Whether this manager has it from the site, and therefore passes it on.
-    #[serde(skip)]
-    pub(super) is_own: bool,
-}
-
-pub(super) type Table = OrdMap<Name, Report>;
-
-#[derive(Default)]
-struct Latest(watch::Sender<Table>);
 
 /// The summaries at one moment, and the current links.
 pub struct Snapshot {
@@ -81,7 +60,7 @@ impl std::fmt::Debug for Snapshot {
 
 /// What this manager knows of the sites.
 pub fn reports(fed: &Federation) -> Snapshot {
-    let table = fed.part::<Latest>().0.borrow().clone();
+    let table = fed.memory().hub.reports.borrow().clone();
     Snapshot { hub: fed.hub(), table, links: Links::of(fed), now: fed.host().now() }
 }
 
@@ -89,7 +68,7 @@ pub fn reports(fed: &Federation) -> Snapshot {
 pub fn receive(fed: &Federation, site: &Name, summary: Summary) {
     let Some(joined) = fed.hub().site(site).map(|it| it.joined) else { return };
     let (summary, seen) = (Arc::new(summary.bounded()), fed.host().now());
-    fed.part::<Latest>().0.send_modify(|table| {
+    fed.memory().hub.reports.send_modify(|table| {
         let stamp = table.get(site).map_or(0, |it| it.stamp + 1).max(seen.as_millis());
         table.insert(site.clone(), Report { summary, joined, stamp, seen, is_own: true });
     });
@@ -98,7 +77,7 @@ pub fn receive(fed: &Federation, site: &Name, summary: Summary) {
 /// Takes reports from another manager, or from the file.
 pub(super) fn merge(fed: &Federation, reports: Vec<(Name, Report)>) {
     let (links, me) = (Links::of(fed), fed.host().node_id());
-    fed.part::<Latest>().0.send_modify(|table| {
+    fed.memory().hub.reports.send_modify(|table| {
         for (site, new) in reports {
             match table.get_mut(&site) {
                 Some(old) if old.stamp >= new.stamp => old.seen = old.seen.max(new.seen),
@@ -119,7 +98,7 @@ pub(super) fn merge(fed: &Federation, reports: Vec<(Name, Report)>) {
 /// Drops the reports of removed sites.
 pub(super) fn prune(fed: &Federation) {
     let hub = fed.hub();
-    fed.part::<Latest>().0.send_modify(|table| {
+    fed.memory().hub.reports.send_modify(|table| {
         for site in table.clone().keys().filter(|it| hub.site(it).is_none()) {
             table.remove(site);
         }
@@ -127,7 +106,7 @@ pub(super) fn prune(fed: &Federation) {
 }
 
 pub(super) fn watch(fed: &Federation) -> watch::Receiver<Table> {
-    fed.part::<Latest>().0.subscribe()
+    fed.memory().hub.reports.subscribe()
 }
 
 /// The reports that have arrived between two tables.
@@ -155,7 +134,7 @@ pub(super) async fn follow_links(fed: &Federation) {
             if links.presence(&site).is_some() {
                 online.insert(site);
             } else if online.remove(&site) {
-                fed.part::<Latest>().0.send_if_modified(|table| {
+                fed.memory().hub.reports.send_if_modified(|table| {
                     table.get_mut(&site).into_iter().for_each(|it| it.seen = fed.host().now());
                     false
                 });

@@ -15,7 +15,8 @@ use swarm_model::node::Role;
 use swarm_model::view::View;
 use tokio::time::{sleep, timeout};
 
-use super::reports::{self, Table};
+use super::memory::Table;
+use super::reports;
 use crate::federation::Federation;
 
 const TOPIC: &str = "summaries";

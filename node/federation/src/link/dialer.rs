@@ -1,29 +1,25 @@
 //! The site's end of the link. The leader dials, and relays for the other managers.
 
+use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use std::{fmt, io};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, pending};
-use serde::{Deserialize, Serialize};
 use swarm_fleet::store;
 use swarm_gate::federation::Callers;
 use swarm_link::greeting::{self, Greeting, Notice, Reply};
-use swarm_link::{ClusterKey, Kind, Link, Stream, decode, redial_pause};
+use swarm_link::{ClusterKey, Kind, Stream, decode, redial_pause};
 use swarm_model::public_key::PublicKey;
-use swarm_model::units::Timestamp;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::addresses::{self, Dialed};
 use super::records::{Keys, Membership, authority, printable};
 use super::streams::{self, BYTES_MAX, OnDrop, PATIENCE};
+use super::uplink::LinkState;
 use crate::error::Error;
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
 
 const TOPIC: &str = "link to the hub";
 /// After a link of this age, the pauses between attempts begin anew.
@@ -37,72 +33,6 @@ pub(super) const REASON_MAX: usize = 400;
 /// Handles a stream of the hub.
 pub(crate) type Handler = fn(Federation, Kind, Stream) -> BoxFuture<'static, ()>;
 
-/// The state of a site's link.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LinkState {
-    /// This node does not dial: it is not the leader of a site, or the site gets bundles.
-    #[default]
-    Off,
-    /// The site keeps dialing.
-    Down {
-        /// Why the last attempt or link has ended.
-        reason: String,
-    },
-    /// The site is connected, but the link carries no streams.
-    Waiting {
-        /// What an operator of the hub must do.
-        reason: String,
-    },
-    /// The link carries streams.
-    Up {
-        /// The hub's address.
-        address: String,
-        /// When the link began.
-        since: Timestamp,
-    },
-}
-
-impl LinkState {
-    /// Whether the link carries streams.
-    pub fn is_up(&self) -> bool {
-        matches!(self, Self::Up { .. })
-    }
-}
-
-impl fmt::Display for LinkState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Off => f.write_str("none"),
-            Self::Down { reason } => write!(f, "offline ({reason})"),
-            Self::Waiting { reason } => write!(f, "waiting ({reason})"),
-            Self::Up { address, .. } => write!(f, "online ({address})"),
-        }
-    }
-}
-
-#[derive(Default)]
-pub(super) struct Uplink {
-    pub(super) state: watch::Sender<LinkState>,
-    link: Mutex<Option<Link>>,
-}
-
-impl Uplink {
-    fn set(&self, state: LinkState, link: Option<Link>) {
-        *lock(&self.link) = link;
-        let before = self.state.borrow().clone();
-        if std::mem::discriminant(&before) != std::mem::discriminant(&state) {
-            tracing::info!(%state, "link to the hub");
-        }
-        if before != state {
-            self.state.send_replace(state);
-        }
-    }
-
-    fn link(&self) -> Option<Link> {
-        lock(&self.link).clone()
-    }
-}
-
 /// Asks the leader for a stream of this kind, or else for its state.
 async fn ask_leader(fed: &Federation, kind: Option<Kind>) -> io::Result<Stream> {
     let leader = fed
@@ -115,7 +45,7 @@ async fn ask_leader(fed: &Federation, kind: Option<Kind>) -> io::Result<Stream> 
 }
 
 pub(super) async fn open(fed: &Federation, kind: Kind) -> io::Result<Stream> {
-    match fed.part::<Uplink>().link() {
+    match fed.memory().links.uplink.link() {
         Some(link) => link.open(kind).await,
         None => streams::relayed(ask_leader(fed, Some(kind)).await?).await,
     }
@@ -126,7 +56,7 @@ pub(super) async fn leader_state(fed: &Federation) -> io::Result<LinkState> {
 }
 
 async fn answer(fed: Federation, mut stream: Stream) -> io::Result<()> {
-    let uplink = fed.part::<Uplink>();
+    let uplink = &fed.memory().links.uplink;
     if let Some(kind) = timeout(PATIENCE, stream.receive(BYTES_MAX)).await?? {
         return streams::relay(stream, uplink.link(), kind).await;
     }
@@ -167,28 +97,24 @@ pub(crate) async fn run(fed: Federation, handler: Handler) {
     }
 }
 
-/// Whether the hub has refused the last attempt.
-#[derive(Default)]
-struct Refusal(AtomicBool);
-
 /// Whether the site reaches its hub, but the hub does not admit it.
 pub(crate) fn is_turned_away(fed: &Federation) -> bool {
-    match *fed.part::<Uplink>().state.borrow() {
+    match *fed.memory().links.uplink.state.borrow() {
         LinkState::Waiting { .. } => true,
-        LinkState::Down { .. } => fed.part::<Refusal>().0.load(Relaxed),
+        LinkState::Down { .. } => fed.memory().links.uplink.is_refused.load(Relaxed),
         LinkState::Off | LinkState::Up { .. } => false,
     }
 }
 
 async fn redial(fed: &Federation, handler: Handler) {
-    let uplink = fed.part::<Uplink>();
+    let uplink = &fed.memory().links.uplink;
     let _off = OnDrop(|| uplink.set(LinkState::Off, None));
     uplink.set(LinkState::Down { reason: "dialing".to_owned() }, None);
     let (mut lost, mut other) = (Instant::now(), None);
     loop {
         let began = Instant::now();
         let ended = connect(fed, handler, other).await;
-        fed.part::<Refusal>().0.store(matches!(ended, Ok(End::Refused(_))), Relaxed);
+        uplink.is_refused.store(matches!(ended, Ok(End::Refused(_))), Relaxed);
         let was_connected = !matches!(*uplink.state.borrow(), LinkState::Down { .. });
         if was_connected && began.elapsed() > LASTING {
             lost = Instant::now();
@@ -273,7 +199,8 @@ async fn converse(
 ) -> io::Result<End> {
     let Dialed { link, mut stream, address, tcp } = dialed;
     let shown = tcp.map_or_else(|| address.clone(), |host| format!("{host} over TCP"));
-    let (uplink, backend, since) = (fed.part::<Uplink>(), fed.host().backend(), fed.host().now());
+    let (uplink, backend, since) =
+        (&fed.memory().links.uplink, fed.host().backend(), fed.host().now());
     let (term, next) = (backend.consensus().term, ClusterKey::generate());
     stream.send(greeting).await?;
     let mut message = timeout(VERDICT, stream.receive_bytes(greeting::BYTES_MAX)).await??;

@@ -5,22 +5,12 @@ use swarm_link::JoinRequest;
 use swarm_model::name::Name;
 use swarm_model::record::RecordEdit;
 use swarm_net::ca::SealKey;
-use tokio::sync::Semaphore;
 
 use super::records::{self, change, stored};
 use super::streams::PATIENCE;
 use super::tokens::{self, SiteTokenEntry};
 use crate::error::Error;
 use crate::federation::Federation;
-
-/// Joins with one token take turns, because they all change its record. The first byte of its id picks the queue.
-struct Turn([Semaphore; 256]);
-
-impl Default for Turn {
-    fn default() -> Self {
-        Self(std::array::from_fn(|_| Semaphore::new(1)))
-    }
-}
 
 /// A site's name is a label in DNS names.
 pub(super) fn check_name(name: &Name) -> Result<(), Error> {
@@ -56,8 +46,7 @@ async fn attempt(
     by_files: bool,
 ) -> Result<(), Error> {
     let (name, record, key) = (&request.name, Site::key(&request.name), stored(request.key));
-    let turn = fed.part::<Turn>();
-    let queue = &turn.0[usize::from(request.token.to_be_bytes()[0])];
+    let queue = &fed.memory().links.joins.0[usize::from(request.token.to_be_bytes()[0])];
     let waited = tokio::time::timeout(PATIENCE, queue.acquire()).await;
     let _turn =
         waited.ok().ok_or_else(|| Error::Unavailable("too many sites are joining".to_owned()))?;

@@ -9,9 +9,10 @@ use swarm_model::name::Name;
 use swarm_net::ca::SealKey;
 use tokio::sync::{broadcast, watch};
 
-use super::dialer::{self, LinkState, Uplink};
-use super::presence::{Presence, Table};
+use super::dialer;
+use super::presence::Presence;
 use super::records::{self, Keys, Membership};
+use super::uplink::LinkState;
 use super::{enrolment, peers};
 use crate::error::Error;
 use crate::federation::Federation;
@@ -36,22 +37,22 @@ impl Links {
 
     /// A site's admitted link.
     pub fn presence(&self, site: &Name) -> Option<Presence> {
-        self.0.part::<Table>().admitted(site)
+        self.0.memory().links.table.admitted(site)
     }
 
     /// The sites with an admitted link, in order.
     pub fn online(&self) -> Vec<Name> {
-        self.0.part::<Table>().names(&|it| it.admitted)
+        self.0.memory().links.table.names(&|it| it.admitted)
     }
 
     /// All links of a site, including those that wait for an operator.
     pub fn copies(&self, site: &Name) -> Vec<Presence> {
-        self.0.part::<Table>().all(site)
+        self.0.memory().links.table.all(site)
     }
 
     /// Names each site whose [`Self::presence`] has changed.
     pub fn events(&self) -> broadcast::Receiver<Name> {
-        self.0.part::<Table>().events.subscribe()
+        self.0.memory().links.table.events.subscribe()
     }
 
     /// The private key of this hub.
@@ -95,7 +96,7 @@ impl Links {
 
     /// The state of this node's link to the hub. Only the leader has one.
     pub fn state(&self) -> watch::Receiver<LinkState> {
-        self.0.part::<Uplink>().state.subscribe()
+        self.0.memory().links.uplink.state.subscribe()
     }
 
     /// The state of the leader's link to the hub.

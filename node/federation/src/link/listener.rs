@@ -13,10 +13,10 @@ use swarm_model::node::Role;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::presence::Table;
 use super::session::{Handler, Reception};
 use super::{addresses, peers, records};
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
+use crate::lock::lock;
 
 /// The pause before the port is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ async fn accept(reception: &Arc<Reception>, settings: &HubSettings) -> io::Resul
 /// Follows the other managers, and wakes the sessions that a change concerns.
 async fn watch(reception: &Reception) {
     let (fed, host) = (&reception.fed, reception.fed.host());
-    let (table, mut views) = (fed.part::<Table>(), host.views());
+    let (table, mut views) = (&fed.memory().links.table, host.views());
     let (mut records, mut followed) = (host.view().records.clone(), BTreeMap::new());
     loop {
         let view = host.view();

@@ -13,7 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use super::presence::{Held, Presence, Table};
 use super::streams::{self, BYTES_MAX, OnDrop, PATIENCE};
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
+use crate::lock::lock;
 
 const TOPIC: &str = "links of sites";
 const RETRY: Duration = Duration::from_millis(500);
@@ -39,7 +40,7 @@ async fn request(fed: &Federation, node: NodeId, request: Request) -> io::Result
 }
 
 pub(super) async fn open(fed: &Federation, site: &Name, kind: Kind) -> io::Result<Stream> {
-    let table = fed.part::<Table>();
+    let table = &fed.memory().links.table;
     let offline = || io::Error::new(io::ErrorKind::NotConnected, format!("site {site} is offline"));
     let Presence { node, id, .. } = table.admitted(site).ok_or_else(offline)?;
     match table.held(site, id) {
@@ -64,7 +65,7 @@ pub(super) async fn ask(
 
 /// Keeps the links of another manager in the table, while that manager answers.
 pub(super) async fn follow(fed: Federation, node: NodeId) {
-    let table = fed.part::<Table>();
+    let table = &fed.memory().links.table;
     loop {
         if let Ok(mut stream) = request(&fed, node, Request::Follow).await {
             let _forget = OnDrop(|| {
@@ -91,9 +92,9 @@ pub(super) async fn serve(fed: &Federation) {
 }
 
 async fn answer(fed: Federation, mut stream: Stream) -> io::Result<()> {
-    let table = fed.part::<Table>();
+    let table = &fed.memory().links.table;
     match timeout(PATIENCE, stream.receive(BYTES_MAX)).await?? {
-        Request::Follow => publish(&table, fed.host().node_id(), stream).await,
+        Request::Follow => publish(table, fed.host().node_id(), stream).await,
         Request::Open(site, id, kind) => {
             let link = table.held(&site, id).map(|it| it.link.clone());
             streams::relay(stream, link, kind).await

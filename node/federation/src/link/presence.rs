@@ -11,7 +11,7 @@ use swarm_model::public_key::PublicKey;
 use swarm_model::units::Timestamp;
 use tokio::sync::{Notify, broadcast};
 
-use crate::federation::lock;
+use crate::lock::lock;
 
 /// Events that wait for a slow receiver.
 const EVENTS_MAX: usize = 4096;

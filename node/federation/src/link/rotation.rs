@@ -10,7 +10,7 @@ use swarm_model::name::Name;
 use swarm_model::record::RecordEdit;
 use tokio::time::sleep;
 
-use super::presence::{Presence, Table};
+use super::presence::Presence;
 use super::records::{Keys, Membership, authority, hub_key, stored};
 use super::{peers, tokens};
 use crate::error::Error;
@@ -40,7 +40,7 @@ pub(super) async fn rekey_site(fed: &Federation, name: &Name, id: u64) {
     sleep(PAUSE).await;
     loop {
         let hub = fed.hub();
-        if let Some(link) = fed.part::<Table>().admitted(name).filter(|it| it.id == id)
+        if let Some(link) = fed.memory().links.table.admitted(name).filter(|it| it.id == id)
             && let Some(site) = hub.site(name).filter(|it| it.key == stored(link.key))
             && site.admission == SiteAdmission::Approved
             && let Ok(edit) = with_new_key(fed, &hub, name, site.clone(), &link).await

@@ -16,12 +16,13 @@ use swarm_model::units::millis;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::presence::{Held, Presence, Table};
+use super::presence::{Held, Presence};
 use super::records::printable;
 use super::streams::{self, OnDrop};
 use super::{enrolment, peers, rotation, unlocking};
 use crate::error::Error;
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
+use crate::lock::lock;
 
 /// Links of one site at once: clones, and old links that have not timed out.
 const LINKS_MAX: usize = 8;
@@ -128,7 +129,7 @@ impl Reception {
 
     /// Holds a link, and returns the notice with which a link that has no streams ends.
     async fn hold(&self, name: &Name, presence: Presence, held: &Arc<Held>) -> io::Result<Notice> {
-        let (table, Presence { id, key, .. }) = (self.fed.part::<Table>(), presence.clone());
+        let (table, Presence { id, key, .. }) = (&self.fed.memory().links.table, presence.clone());
         // The site may just have joined through another manager.
         if matches!(self.judge(name, key), Notice::Refused(_))
             && self.fed.host().backend().read_barrier().await.is_err()
@@ -177,7 +178,7 @@ impl Reception {
                     presence.admitted = true;
                     is_admitted.store(true, Ordering::Relaxed);
                     held.link.admit();
-                    self.fed.part::<Table>().set_held(
+                    self.fed.memory().links.table.set_held(
                         name,
                         presence.id,
                         Some((presence.clone(), held.clone())),
@@ -200,7 +201,7 @@ impl Reception {
     /// A leader has one link at a time, and confirms a probe with a majority. Both links exist before either is
     /// probed, so within one cluster only the later leadership can confirm.
     async fn detect_clone(&self, name: &Name, own: &Presence) -> io::Result<()> {
-        let mut rivals = self.fed.part::<Table>().all(name);
+        let mut rivals = self.fed.memory().links.table.all(name);
         rivals.retain(|it| it.id != own.id && it.key == own.key);
         let probes: Vec<_> =
             rivals.iter().map(|it| peers::ask(&self.fed, name, it, Notice::Probe)).collect();

@@ -5,7 +5,7 @@ use swarm_fleet::{FleetId, Hub, LOCAL, Reports as _, Site, SiteAdmission, Stage,
 use swarm_model::labels::Labels;
 use swarm_model::name::Name;
 
-use super::presence::{Presence, Table};
+use super::presence::Presence;
 use super::records::change;
 use super::rotation::with_new_key;
 use crate::error::Error;
@@ -96,7 +96,7 @@ pub async fn approve(fed: &Federation, name: &Name, copy: Option<&str>) -> Resul
                 )));
             }
             (SiteAdmission::Cloned, _) => {
-                let link = pick(name, fed.part::<Table>().all(name), copy)?;
+                let link = pick(name, fed.memory().links.table.all(name), copy)?;
                 with_new_key(fed, &hub, name, site, &link).await?
             }
         };

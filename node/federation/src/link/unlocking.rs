@@ -17,7 +17,7 @@ use swarm_model::view::View;
 use tokio::time::{Instant, timeout};
 
 use super::addresses::{self, Dialed};
-use super::dialer::{REASON_MAX, Uplink};
+use super::dialer::REASON_MAX;
 use super::records::{Keys, Membership, change, printable};
 use super::streams::OnDrop;
 use crate::error::Error;
@@ -82,7 +82,7 @@ pub(super) fn is_used(view: &View) -> bool {
 
 /// Runs on a site's leader: sends the list after each change, and on each new link.
 pub(crate) async fn publish(fed: Federation) {
-    let (mut views, mut states) = (fed.host().views(), fed.part::<Uplink>().state.subscribe());
+    let (mut views, mut states) = (fed.host().views(), fed.memory().links.uplink.state.subscribe());
     let (mut sent, mut since) = (None, Instant::now());
     loop {
         let is_up = states.borrow_and_update().is_up();

@@ -1,9 +1,9 @@
 //! The site's end of transfers. The leader downloads for all nodes, one blob at a time, and they copy from it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -19,15 +19,16 @@ use swarm_model::backoff::Backoff;
 use swarm_model::meta::Version;
 use swarm_model::view::View;
 use tokio::io::AsyncReadExt as _;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ledger::{Entry, Ledger};
 use super::payload::{Item, Machines, Origin, Payload, machines, program_for};
 use super::request::{DESCRIBE, MESSAGE_BYTES_MAX, Reply, Request, SILENCE, signatures_blob};
 use super::stock::{DEBOUNCE, RETRY};
-use crate::federation::{Federation, lock};
+use crate::federation::Federation;
 use crate::link::Links;
+use crate::lock::lock;
 use crate::site::{clock, records};
 use crate::tenants::is_hub;
 
@@ -38,17 +39,6 @@ const WINDOW_PAUSE: Duration = Duration::from_secs(1);
 
 /// A blocked download returns to the agent after this many looks.
 const BLOCKED_LOOKS: u32 = 60;
-
-/// What the downloads of all fleets share.
-#[derive(Debug, Default)]
-struct Downloads {
-    /// The hub limits the rate of each stream, so only one may be open.
-    turn: Arc<Mutex<()>>,
-    /// Received bytes that the ledger does not count yet.
-    uncounted: AtomicU64,
-    /// The contents whose last download has found no link, or a closed window.
-    blocked: std::sync::Mutex<BTreeSet<String>>,
-}
 
 /// Stores and verifies all images and programs of a release on this node. Causes no traffic if they are here.
 ///
@@ -76,7 +66,7 @@ pub(crate) async fn download(
         .await
         .map_err(|it| Fault::Transient(it.to_string()))?;
     let fetched = fetch(fed, &entry).boxed().await;
-    let downloads = fed.part::<Downloads>();
+    let downloads = &fed.memory().downloads;
     let was_blocked = lock(&downloads.blocked).remove(digest);
     if !matches!(fetched, Err(Fault::Transient(_))) || !is_blocked(fed) {
         return fetched;
@@ -141,7 +131,7 @@ async fn fetch(fed: &Federation, entry: &Entry) -> Result<(), Fault> {
         if is_local { Origin::Registry } else { Origin::Hub(Arc::new(link)) }
     };
     let fetched = entry.payload.fetch(fed.host(), &machines, &origin).await;
-    let downloads = fed.part::<Downloads>();
+    let downloads = &fed.memory().downloads;
     let bytes = downloads.uncounted.swap(0, Ordering::Relaxed);
     if Ledger::change(fed, &|it| it.bytes += bytes).await.is_err() {
         downloads.uncounted.fetch_add(bytes, Ordering::Relaxed);
@@ -258,7 +248,7 @@ impl Upstream for FromHub {
     fn read(&self, blob: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>> {
         Box::pin(async move {
             let fed = self.fed.clone();
-            let turn = fed.part::<Downloads>().turn.clone().lock_owned().await;
+            let turn = fed.memory().downloads.turn.clone().lock_owned().await;
             let (target, base) = lock(&self.offers).get(&blob).copied().unzip();
             let answer = self.ask(target.unwrap_or(blob), base.as_slice(), offset).await?;
             let (Reply::Bytes(left), stream) = answer else {
@@ -295,7 +285,7 @@ impl Transfer {
             return Err(cut("the hub has ended it"));
         }
         self.left -= count;
-        self.fed.part::<Downloads>().uncounted.fetch_add(count, Ordering::Relaxed);
+        self.fed.memory().downloads.uncounted.fetch_add(count, Ordering::Relaxed);
         Ok(Some((part.freeze(), self)))
     }
 }
