@@ -20,6 +20,7 @@ use swarm_model::meta::Revision;
 use swarm_model::service::Service;
 use swarm_model::view::View;
 
+use self::firewall::Inquiry;
 use super::state::Api;
 use super::types::Written;
 use crate::images::image_pins;
@@ -29,7 +30,8 @@ use crate::networks::published;
 pub(super) async fn add(api: &Api, before: Option<&Service>, answer: &mut Written) {
     let view = api.view_at(Revision(answer.version.0)).await;
     if let Some(service) = answer.id.parse().ok().and_then(|id: ServiceId| view.services.get(&id)) {
-        answer.warnings.extend(Box::pin(of_service(api, &view, before, service)).await);
+        let inquiry = &Inquiry::new(api);
+        answer.warnings.extend(Box::pin(of_service(api, inquiry, &view, before, service)).await);
         if let Some(old) = before.filter(|it| it.spec != service.spec) {
             let deed = if old.template == service.template { Deed::Scale } else { Deed::Deploy };
             answer.warnings.extend(bypassed(&view, &old.spec.owner, deed));
@@ -41,7 +43,7 @@ pub(super) async fn add(api: &Api, before: Option<&Service>, answer: &mut Writte
 /// can change several services, each warning names its service.
 pub(super) async fn of_op(api: &Api, views: [&View; 2], op: &Op) -> Vec<String> {
     let [before, after] = views;
-    let mut asked = Vec::new();
+    let (inquiry, mut asked) = (&Inquiry::new(api), Vec::new());
     for id in written(op) {
         let Some(service) = after.services.get(&id) else { continue };
         let before = before.services.get(&id).map(|it| &**it);
@@ -50,7 +52,7 @@ pub(super) async fn of_op(api: &Api, views: [&View; 2], op: &Op) -> Vec<String> 
             _ => String::new(),
         };
         asked.push(async move {
-            let found = of_service(api, after, before, service).await;
+            let found = of_service(api, inquiry, after, before, service).await;
             found.iter().map(|warning| format!("{prefix}{warning}")).collect::<Vec<_>>()
         });
     }
@@ -88,6 +90,7 @@ fn written(op: &Op) -> Vec<ServiceId> {
 /// template, such as scaling, does not repeat the warnings about the template.
 async fn of_service(
     api: &Api,
+    inquiry: &Inquiry<'_>,
     view: &View,
     before: Option<&Service>,
     service: &Service,
@@ -99,7 +102,7 @@ async fn of_service(
     warnings.extend(revert_warning(&api.federation, spec));
     warnings.extend(name_clashes::warnings(view, service));
     warnings.extend(published::warnings(api, spec).await);
-    warnings.extend(firewall::warnings(api, view, before, template).await);
+    warnings.extend(firewall::warnings(inquiry, view, before, template).await);
     let held =
         previous.into_iter().flat_map(|it| crate::data::declared_data::newly_held(&it.spec, spec));
     warnings.extend(held.map(|path| {

@@ -1,5 +1,7 @@
 //! The network that a service gets, and the warnings that all routes share.
 
+use std::sync::atomic::Ordering;
+
 use serde_json::{Value, json};
 use swarm_gate::backend::Replica as _;
 
@@ -115,6 +117,21 @@ async fn a_rollback_that_ends_the_isolation_says_so() {
     let rollback = format!("/v1/services/web/rollback?to={}", made.body["Version"]);
     let said = send(&it, &rollback, &Value::Null).await;
     assert!(said.contains("now shares the network of its node"), "{said}");
+}
+
+#[tokio::test]
+async fn a_stack_asks_about_a_firewall_once_and_warns_for_each_service() {
+    let it = Fixture::new(1);
+    let asked = it.backend.firewall.get_or_init(Default::default);
+    let services = [80, 81, 82].map(|port| {
+        let mut spec = web(&["a"], &[port]);
+        spec["Name"] = format!("web{port}").into();
+        spec
+    });
+    let file = json!({"Networks": [{"Name": "a"}], "Services": services});
+    let warnings = send(&it, "/v1/apply?stack=shop", &file).await;
+    assert_eq!(warnings.matches("on this node, ufw is closed").count(), 3, "{warnings}");
+    assert_eq!(asked.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use swarm_control::subnets::Routes;
 use swarm_distribution::NodeImages;
 use swarm_gate::backend::{
     Applied, Consensus, Facts, Keys, LogsError, Membership, Monitoring, Networking, ProposeError,
-    ReadError, Replica, TaskLine, Workloads,
+    ReadError, Replica, TaskLine, Traffic, Workloads,
 };
 use swarm_model::actor::Actor;
 use swarm_model::authority::NewAuthority;
@@ -82,6 +82,8 @@ pub(crate) struct Fake {
     drawn: AtomicU64,
     /// Number of calls of `facts`.
     pub(crate) facts_read: AtomicU64,
+    /// Number of questions about a firewall, which is closed; unset while a test has no firewall.
+    pub(crate) firewall: OnceLock<AtomicU64>,
     /// The wall clock, in milliseconds since the Unix epoch.
     clock: AtomicU64,
     /// The node's images; unset until a test sets them.
@@ -114,6 +116,7 @@ impl Fake {
             leader_silent_ms: AtomicU64::new(5),
             drawn: AtomicU64::new(0),
             facts_read: AtomicU64::new(0),
+            firewall: OnceLock::new(),
             clock: AtomicU64::new(1_000_000),
             images: OnceLock::new(),
             taken_port: OnceLock::new(),
@@ -522,6 +525,11 @@ impl Networking for Fake {
     fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {
         let taken = self.taken_port.get().copied().filter(|port| ports.contains(port));
         async move { taken.map(|port| (port, "nginx (process 812)".to_owned())) }.boxed()
+    }
+
+    fn firewall_obstacles(&self, _node: NodeId, _traffic: Traffic) -> BoxFuture<'_, Vec<String>> {
+        let asked = self.firewall.get().map(|it| it.fetch_add(1, SeqCst));
+        async move { Vec::from_iter(asked.map(|_| "ufw is closed".to_owned())) }.boxed()
     }
 
     fn routes(&self) -> BoxFuture<'_, Routes> {
