@@ -143,15 +143,21 @@ impl<'de> Reader<'de> {
     }
 }
 
-/// Reads the default for a field of `owner` that was not written.
-fn left_out<'de, S: DeserializeSeed<'de>>(
-    owner: Owner,
-    field: &'static str,
+/// Reads a field of `owner`: from `written`, or else its default. With one call of the seed, a release build has
+/// one copy of the field's code.
+fn read_field<'de, S: DeserializeSeed<'de>>(
+    written: Option<&mut Reader<'de>>,
+    (owner, field): (Owner, &'static str),
     seed: S,
 ) -> Result<S::Value, Error> {
-    let bytes = defaults::encoded(owner, field);
-    let mut reader = Reader { bytes, format: Format::NEWEST, named: true, empty: 1 };
-    seed.deserialize(&mut reader).map_err(|error| lacking(owner, field, &error))
+    let (is_written, mut default) = (written.is_some(), None);
+    let reader = written.unwrap_or_else(|| default.insert(default_of(owner, field)));
+    seed.deserialize(reader)
+        .map_err(|error| if is_written { error } else { lacking(owner, field, &error) })
+}
+
+fn default_of<'de>(owner: Owner, field: &'static str) -> Reader<'de> {
+    Reader { bytes: defaults::encoded(owner, field), format: Format::NEWEST, named: true, empty: 1 }
 }
 
 fn lacking(owner: Owner, field: &str, error: &Error) -> Error {
@@ -355,11 +361,7 @@ impl<'de> SeqAccess<'de> for Positions<'_, 'de> {
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
         let Some((field, is_there)) = self.next_field() else { return Ok(None) };
-        if is_there {
-            seed.deserialize(&mut *self.reader).map(Some)
-        } else {
-            left_out(self.owner, field, seed).map(Some)
-        }
+        read_field(is_there.then_some(&mut *self.reader), (self.owner, field), seed).map(Some)
     }
 }
 
@@ -425,11 +427,11 @@ impl<'de> MapAccess<'de> for Pairs<'_, 'de> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        if self.ended {
-            left_out(self.owner, self.fields[self.at], seed)
-        } else {
-            seed.deserialize(&mut *self.reader)
-        }
+        read_field(
+            (!self.ended).then_some(&mut *self.reader),
+            (self.owner, self.fields[self.at]),
+            seed,
+        )
     }
 }
 
