@@ -9,7 +9,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::history::History;
-use crate::holders::{holds, host, is_up, slots, title};
+use crate::holders::{holds, host, is_up, namespace, slots, title};
 use crate::point::{RestorePoint, RestorePoints};
 use crate::{data_set, slot_directories};
 
@@ -18,6 +18,10 @@ pub const SKEW_MAX: Duration = Duration::from_secs(600);
 
 /// The kind of the point that a move leaves on the old node.
 pub const BEFORE_MOVE: &str = "before move";
+
+/// Why a restore of the newest copies is refused. A restore of each volume by itself would not help.
+pub const SPLIT_RUN: &str =
+    "one task writes to these volumes, but their newest copies show different instants";
 
 /// What a user asks for. Without any field: the lost data, or else the only data, as they were last saved.
 #[derive(Debug, Clone, Default)]
@@ -168,6 +172,21 @@ pub fn mismatch(view: &View, from: NodeId, parts: &[Part]) -> Option<String> {
     })
 }
 
+/// A part that shows another instant than a volume which `from` saves in the same run. Copies without a position
+/// are of a version that saved each volume alone.
+fn split_run<'a>(view: &View, from: NodeId, parts: &'a [Part]) -> Option<&'a Part> {
+    let placed = || parts.iter().filter(|(.., point)| point.position.is_some());
+    placed().find(|(id, slot, point)| {
+        let group = data_set::scheduled_with(view, *id, from);
+        placed().any(|(other, other_slot, other_point)| {
+            other != id
+                && group.contains(other)
+                && slot.zip(*other_slot).is_none_or(|(one, other)| one == other)
+                && other_point.time != point.time
+        })
+    })
+}
+
 /// The warnings for a restore of `parts` by hand.
 ///
 /// # Errors
@@ -191,6 +210,13 @@ pub fn review(
     };
     if let Some(why) = torn.as_ref().filter(|_| parts.iter().any(omits)) {
         return Err(format!("{why}: name all volumes, or choose a copy with --from"));
+    }
+    if let Some((id, ..)) = from.and_then(|node| split_run(view, node, parts)) {
+        let swarm = namespace(view, *id).map(|it| it.command()).unwrap_or_default();
+        let names = data_set::restored_with(view, *id);
+        return Err(format!(
+            "{SPLIT_RUN}: `{swarm} volume restore {names} --at TIME` accepts that, and --from takes one run"
+        ));
     }
     let hints = volumes.iter().filter_map(|(id, found)| {
         let (.., chosen) = parts.iter().find(|(volume, ..)| volume == id)?;

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::anchor::{StoreName, folders};
+use swarm_model::backup::BackupPlan;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::node::Node;
 use swarm_model::service::Service;
@@ -171,7 +172,21 @@ pub fn fails_over(view: &View, id: ObjectId) -> bool {
 /// The volumes that `node` saves in one run with `id`: those with the same schedule, and those that fail over
 /// together, whatever their schedules.
 pub fn backup_group(view: &View, id: ObjectId, node: NodeId) -> Vec<ObjectId> {
-    let plan = |id| view.backups.get(&id).filter(|it| !it.is_read_only);
+    group(view, id, node, |plan| !plan.is_read_only)
+}
+
+/// Like [`backup_group`], but also in a drill, which saves nothing.
+pub fn scheduled_with(view: &View, id: ObjectId, node: NodeId) -> Vec<ObjectId> {
+    group(view, id, node, |_| true)
+}
+
+fn group(
+    view: &View,
+    id: ObjectId,
+    node: NodeId,
+    counts: fn(&BackupPlan) -> bool,
+) -> Vec<ObjectId> {
+    let plan = |id| view.backups.get(&id).filter(|it| counts(it));
     let schedule = |id| plan(id).map(|it| (&it.policy.schedule, &it.policy.time_zone));
     let mut ids = written_with(view, id);
     ids.retain(|it| *it == id || holds(view, *it, node) && plan(*it).is_some());

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use swarm_data::holders;
+use swarm_data::{choice, holders};
 use swarm_file::blocking::Blocking;
 use swarm_gate::backup_target;
 use swarm_model::backup::BackupKeys;
@@ -154,6 +154,9 @@ impl SiteOptions {
                 restore(client, &succession, (lost, &ids), &names.join(", ")).await
             {
                 warning(&format!("volume {} is not restored: {failure}", names.join(", ")));
+                if failure.to_string().contains(choice::SPLIT_RUN) {
+                    continue;
+                }
                 // A folder that needs a user's help must not keep the other data away.
                 let (volumes, folders): (Vec<ObjectId>, Vec<_>) =
                     ids.iter().partition(|it| view.objects.contains_key(*it));

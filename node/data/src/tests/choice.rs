@@ -1,11 +1,12 @@
 //! Which copies a restore takes.
 
+use swarm_model::backup::BackupPlan;
 use swarm_model::epoch::Epoch;
 use swarm_model::id::ObjectId;
 use swarm_model::view::View;
 
 use super::{LOG, database, report};
-use crate::choice::{Wish, choose, mismatch};
+use crate::choice::{Wish, choose, mismatch, review};
 use crate::copies::{Ancestor, Position};
 use crate::point::{RestorePoint, RestorePoints};
 use crate::repositories::repository;
@@ -133,6 +134,32 @@ fn the_volumes_of_a_task_come_from_one_run() {
     assert_eq!(mismatch(&view, node(1), &parts(0)), None);
     assert!(mismatch(&view, node(1), &parts(1)).is_some());
     assert!(mismatch(&view, node(1), &parts(0)[..1]).is_some());
+}
+
+#[test]
+fn volumes_that_are_saved_together_are_restored_apart_only_on_request() {
+    let mut view = database(&[]);
+    let parts = [(VOLUME, 1), (LOG, 2)].map(|(id, run)| {
+        (id, None, RestorePoint { with: Vec::new(), ..backup(&view, (id, 1), run, run) })
+    });
+    let volumes = [VOLUME, LOG].map(|id| (id, RestorePoints::default()));
+    let warnings = |view: &View, parts: &[_], at| {
+        let wish = Wish { at, ..Wish::default() };
+        review(view, &volumes, (Some(node(1)), parts), &wish).map(|it| it.len())
+    };
+    assert!(
+        warnings(&view, &parts, None)
+            .unwrap_err()
+            .contains("`swarm volume restore data log --at TIME`")
+    );
+    assert_eq!(warnings(&view, &parts, Some(minute(9))), Ok(1));
+
+    let old = parts.clone().map(|(id, slot, it)| (id, slot, RestorePoint { position: None, ..it }));
+    assert_eq!(warnings(&view, &old, None), Ok(1), "earlier versions saved each volume alone");
+    let mut plan = BackupPlan::clone(&view.backups[&LOG]);
+    (plan.policy.time_zone, plan.policy.restore_after_ms) = ("Asia/Tokyo".to_owned(), None);
+    view.backups.insert(LOG, plan.into());
+    assert_eq!(warnings(&view, &parts, None), Ok(1), "the user has chosen two schedules");
 }
 
 #[test]

@@ -189,6 +189,42 @@ async fn a_restore_from_a_moved_directory_continues_after_a_failure() -> Result<
 }
 
 #[test(needs(LONG, SITE, NFT))]
+async fn a_site_starts_no_task_on_a_volume_and_a_folder_of_different_instants() -> Result<()> {
+    let mut site = Machines::new().await?;
+    fs::create_dir(site.cluster.scratch().join("usb"))?;
+    site.ok("volume update --all --backup-to ~/usb --backup-schedule @yearly").await?;
+    let service = "{image: 'app:1', command: /bin/app, volumes: ['./files:/files', 'db:/data']}";
+    let stack = format!("services: {{db: {service}}}\nvolumes: {{db: }}\n");
+    fs::write(site.expand("~/compose.yaml"), stack)?;
+    site.ok("stack deploy -c ~/compose.yaml a").await?;
+    site.says("exec a_db.1 sh -c echo\ta_db-box1>/data/mark", "").await?;
+    site.says(&site.expand("volume backups ~/files"), "backup ").await?;
+    for words in [
+        "volume update a_db --backup-to ~/usb --backup-schedule @monthly",
+        "volume backup ~/files",
+        "volume backup a_db",
+        "volume update a_db --backup-schedule @yearly",
+        "backup update --backup-password-file ~/password --backup-to ~/usb",
+        "backup now",
+    ] {
+        site.ok(words).await?;
+    }
+    site.lose_all()?;
+
+    let restore = "backup restore --all-lost --passphrase-file ~/password ~/usb";
+    site.start("box1", restore).await?;
+    site.logs(1, "repeat this command").await?;
+    let refused = site.run(restore).await?;
+    fails(&refused, 1, "different instants")?;
+    ensure!(!site.run("service logs a_db").await?.stdout.contains("found"), "db has started");
+    let advice = refused.stderr.split('`').find_map(|it| it.strip_prefix("swarm volume restore"));
+    let arguments = advice.context("no advice")?.replace("TIME", "0s");
+    site.ok(&format!("volume restore{arguments}")).await?;
+    site.has_data("a_db", &["box1"]).await?;
+    site.ok(restore).await.map(drop)
+}
+
+#[test(needs(LONG, SITE, NFT))]
 async fn a_volume_that_got_its_first_data_after_the_clusters_backup_is_restored() -> Result<()> {
     let mut site = Machines::new().await?;
     fs::create_dir(site.cluster.scratch().join("usb"))?;
