@@ -5,7 +5,7 @@
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use swarm_gate::backend::Replica as _;
 use swarm_model::id::TaskId;
 use swarm_model::node::Role;
@@ -26,7 +26,8 @@ use crate::real::{Cluster, Swarm, mock_worker, spec, wait_until};
 
 const SIZES: [u32; 2] = [100, 10_000];
 const RATIO: f64 = 2.0;
-const MOCKS: usize = 4;
+/// Mocks have no data plane. Among up to 16 peers, a node asks each for a key at once, and finds them all silent.
+const MOCKS: usize = 17;
 /// The replicas of each of many services.
 const REPLICAS: u32 = 10;
 const REPLACEMENTS: usize = 15;
@@ -77,17 +78,18 @@ async fn measure(
     for id in cluster.ids().await {
         swarm(cluster, &format!("node update --availability pause {id}")).await?;
     }
-    let (node, runtime) = Box::pin(mock_worker::join(cluster, tasks)).await?;
-    let mut others = Vec::new();
-    for _ in 1..MOCKS {
-        others.push(Box::pin(mock_worker::join(cluster, tasks)).await?);
+    let mut mocks = Vec::new();
+    for _ in 0..MOCKS {
+        mocks.push(Box::pin(mock_worker::join(cluster, tasks)).await?);
     }
+    let node = &mocks[0].0;
     swarm(cluster, "network create --subnet 10.77.0.0/16 shop").await?;
     let network =
         wait_until("the network", PATIENCE, async || node.view().networks().next().map(|it| it.0))
             .await?;
     let (mut client, mut services, mut times) = (cluster.client(0), 0, [[Duration::ZERO; 2]; 2]);
-    for (size, times) in SIZES.into_iter().zip(&mut times) {
+    // The scheduler avoids a node whose tasks have crashed, so each size has a mock of its own.
+    for ((size, times), (node, runtime)) in SIZES.into_iter().zip(&mut times).zip(&mocks) {
         while services < if is_one_service { 1 } else { size / REPLICAS } {
             let mut spec = spec::service(&format!("s{services}"), REPLICAS, &spec::STAYS)?;
             spec.task_template.runtime.program_mut().networks = vec![NetworkReference {
@@ -109,7 +111,7 @@ async fn measure(
         })
         .await?;
         sleep(AFTERMATH * 8).await;
-        *times = replace(cluster, &node, &runtime).await?;
+        *times = replace(cluster, node, runtime).await?;
     }
     Ok(times)
 }
@@ -130,7 +132,9 @@ async fn replace(cluster: &Cluster, node: &Node, runtime: &MockRuntime) -> Resul
     let (view, mut views, mut samples) =
         (node.view(), node.views(), <[[Samples; 2]; 2]>::default());
     let fresh = |id: TaskId| view.tasks.get(&id).filter(|it| it.restart.attempts == 0);
-    for old in runtime.running().into_iter().filter_map(fresh).take(REPLACEMENTS) {
+    let olds = Vec::from_iter(runtime.running().into_iter().filter_map(fresh).take(REPLACEMENTS));
+    ensure!(olds.len() >= REPLACEMENTS / 3, "the mock runs only {} tasks", olds.len());
+    for old in olds {
         let first = used()?;
         sleep(AFTERMATH).await;
         let second = used()?;

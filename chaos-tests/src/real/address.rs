@@ -30,6 +30,9 @@ pub struct Block {
 }
 
 impl Block {
+    /// The number of usable addresses in a reserved block.
+    pub(super) const USABLE: usize = BLOCK as usize - 1;
+
     /// Takes a free block. If all blocks are in use, waits until one is released.
     pub fn take() -> Self {
         let blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);

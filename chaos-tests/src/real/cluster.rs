@@ -30,6 +30,8 @@ pub struct Cluster {
     // Dropped first, which kills the daemons.
     nodes: Vec<NodeProcess>,
     block: Block,
+    /// For the nodes that do not fit into the first block.
+    second_block: Option<Block>,
     /// The wrapper command of new nodes.
     wrapper: Vec<String>,
     tasks: TaskGroup,
@@ -59,7 +61,8 @@ impl Cluster {
         let mut scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         scratch.disable_cleanup(std::env::var_os(KEEP).is_some());
         let (nodes, disks) = (Vec::new(), Vec::new());
-        Ok(Self { nodes, block, wrapper: Vec::new(), tasks: TaskGroup::new(), disks, scratch })
+        let (wrapper, tasks) = (Vec::new(), TaskGroup::new());
+        Ok(Self { nodes, block, second_block: None, wrapper, tasks, disks, scratch })
     }
 
     /// Starts a cluster and waits until it has settled.
@@ -203,11 +206,14 @@ impl Cluster {
     /// Adds a node without starting it.
     ///
     /// # Errors
-    /// When the cluster's block of loopback addresses has no free address.
+    /// When two blocks of loopback addresses are full.
     pub fn add_place(&mut self) -> Result<&mut NodeProcess> {
         let number = self.nodes.len();
         let dir = self.scratch.path().join(format!("n{number}"));
-        self.nodes.push(NodeProcess::new(dir, self.block.node(number)?, self.tasks.clone()));
+        let addr = self.block.node(number).or_else(|_full| {
+            self.second_block.get_or_insert_with(Block::take).node(number - Block::USABLE)
+        })?;
+        self.nodes.push(NodeProcess::new(dir, addr, self.tasks.clone()));
         self.nodes[number].wrap(self.wrapper.clone());
         Ok(&mut self.nodes[number])
     }
