@@ -192,5 +192,6 @@ fn tell(table: &Alerts, step: &mut AlertStep, now: Timestamp) {
         truncated: waiting.len().saturating_sub(LISTED_MAX) as u64,
         alerts: waiting.into_iter().take(LISTED_MAX).cloned().collect(),
         is_digest,
+        tenant: None,
     });
 }

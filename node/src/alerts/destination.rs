@@ -51,6 +51,7 @@ pub(super) fn test_message(core: &Core) -> AlertMessage {
         alerts: Vec::new(),
         truncated: 0,
         is_digest: false,
+        tenant: None,
     }
 }
 

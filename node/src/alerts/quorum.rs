@@ -156,6 +156,7 @@ impl Outage {
             alerts: vec![alert],
             truncated: 0,
             is_digest: false,
+            tenant: None,
         })
     }
 }
@@ -174,7 +175,8 @@ mod tests {
             told_at: None,
             first_rule: None,
         };
-        AlertMessage { number: 0, at, alerts: vec![alert], truncated: 0, is_digest: false }
+        let alerts = vec![alert];
+        AlertMessage { number: 0, at, alerts, truncated: 0, is_digest: false, tenant: None }
     }
 
     #[test]

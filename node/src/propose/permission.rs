@@ -56,7 +56,8 @@ fn askers_of_alerts(edit: &AlertEdit) -> Askers {
         | AlertEdit::Silence(_)
         | AlertEdit::Backup(_)
         | AlertEdit::AddChannel(_)
-        | AlertEdit::RemoveChannel(_) => Askers::Managers,
+        | AlertEdit::RemoveChannel(_)
+        | AlertEdit::RemoveTenantChannel(..) => Askers::Managers,
         AlertEdit::Report(..) | AlertEdit::Step(_) | AlertEdit::Delivery { .. } => Askers::Nobody,
     }
 }

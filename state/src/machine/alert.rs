@@ -42,6 +42,9 @@ fn described(edit: &AlertEdit) -> Vec<String> {
         AlertEdit::Silence(_) => vec!["change a silence".into()],
         AlertEdit::AddChannel(it) => vec![format!("add channel {}", it.name)],
         AlertEdit::RemoveChannel(name) => vec![format!("remove channel {name}")],
+        AlertEdit::RemoveTenantChannel(tenant, name) => {
+            vec![format!("remove channel {tenant}/{name}")]
+        }
         AlertEdit::Step(step) => step.changed.iter().map(transition).collect(),
         AlertEdit::Backup(_) | AlertEdit::Report(..) | AlertEdit::Delivery { .. } => Vec::new(),
     }

@@ -73,6 +73,7 @@ impl Site {
             done: 0,
             delivered_at: None,
             error: String::new(),
+            owner: None,
         };
         let machine = Machine::trial(View {
             cluster: Some(Arc::new(sample::cluster())),

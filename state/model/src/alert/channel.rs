@@ -8,6 +8,7 @@ use super::problem::Alert;
 use crate::config::Data;
 use crate::id::ObjectId;
 use crate::name::Name;
+use crate::namespace::Namespace;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
@@ -62,7 +63,7 @@ impl FromStr for ChannelKind {
 pub struct AlertChannel {
     /// Its id.
     pub id: ObjectId,
-    /// Unique among channels.
+    /// Unique among the channels of its owner.
     pub name: Name,
     /// Its protocol.
     pub kind: ChannelKind,
@@ -76,9 +77,28 @@ pub struct AlertChannel {
     pub delivered_at: Option<Timestamp>,
     /// Why delivery fails; empty after a success.
     pub error: String,
+    /// Set for a tenant's channel.
+    #[serde(default)]
+    pub owner: Option<ChannelOwner>,
 }
 
-/// One notification, for all channels.
+impl AlertChannel {
+    /// The tenant that owns it; `None` for a channel of the cluster.
+    pub fn tenant(&self) -> Option<&Namespace> {
+        self.owner.as_ref().map(|it| &it.namespace)
+    }
+}
+
+/// The tenant to whose alerts a channel is limited.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChannelOwner {
+    /// Its name.
+    pub namespace: Namespace,
+    /// An alert that began earlier may be that of a former tenant with this name.
+    pub since: Timestamp,
+}
+
+/// One notification, for the channels of the cluster or of one tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertMessage {
     /// Its position in the order of delivery.
@@ -91,4 +111,7 @@ pub struct AlertMessage {
     pub truncated: u64,
     /// Whether it was held back because of too many messages.
     pub is_digest: bool,
+    /// The tenant whose channels get it.
+    #[serde(default)]
+    pub tenant: Option<Namespace>,
 }

@@ -8,6 +8,7 @@ use super::rule::{AlertRule, AlertRuleSpec};
 use super::settings::{AlertSettingsSpec, AlertSilence};
 use crate::id::{NodeId, ObjectId, ServiceId};
 use crate::name::Name;
+use crate::namespace::Namespace;
 
 /// The number of problems in the report of a node.
 pub const REPORTED_MAX: usize = 16;
@@ -23,6 +24,9 @@ pub struct AlertStep {
     pub told: Vec<AlertKey>,
     /// A new message.
     pub message: Option<AlertMessage>,
+    /// The parts of that message for tenants.
+    #[serde(default)]
+    pub excerpts: Vec<AlertMessage>,
 }
 
 /// A change of the table. Variants are only appended.
@@ -36,7 +40,7 @@ pub enum AlertEdit {
     Silence(AlertSilence),
     /// Adds a channel.
     AddChannel(AlertChannel),
-    /// Removes a channel.
+    /// Removes a channel of the cluster.
     RemoveChannel(Name),
     /// Replaces the problems that a node has found on its machine.
     Report(NodeId, Vec<AlertProblem>),
@@ -53,6 +57,8 @@ pub enum AlertEdit {
     },
     /// Records why a backup has failed, or its success if the text is empty.
     Backup(String),
+    /// Removes a channel of a tenant.
+    RemoveTenantChannel(Namespace, Name),
 }
 
 impl AlertEdit {
@@ -84,6 +90,7 @@ impl AlertEdit {
             Self::Silence(_)
             | Self::AddChannel(_)
             | Self::RemoveChannel(_)
+            | Self::RemoveTenantChannel(..)
             | Self::Step(_)
             | Self::Backup(_)
             | Self::Delivery { .. } => Ok(()),

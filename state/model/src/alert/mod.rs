@@ -9,7 +9,7 @@ mod rule;
 mod settings;
 mod table;
 
-pub use channel::{AlertChannel, AlertMessage, ChannelKind};
+pub use channel::{AlertChannel, AlertMessage, ChannelKind, ChannelOwner};
 pub use edit::{AlertEdit, AlertStep, REPORTED_MAX};
 pub use problem::{Alert, AlertKey, AlertProblem, AlertTarget, TEXT_MAX};
 pub use rule::{AlertRule, AlertRuleSpec, AlertSeverity};

@@ -87,7 +87,12 @@ impl Alerts {
                 self.silences.insert((it.target, it.rule), Arc::new(it.clone()));
             }
             AlertEdit::AddChannel(new) => self.add_channel(new)?,
-            AlertEdit::RemoveChannel(name) => self.channels.retain(|it| it.name != *name),
+            AlertEdit::RemoveChannel(name) => {
+                self.channels.retain(|it| it.name != *name || it.owner.is_some());
+            }
+            AlertEdit::RemoveTenantChannel(tenant, name) => {
+                self.channels.retain(|it| it.name != *name || it.tenant() != Some(tenant));
+            }
             AlertEdit::Report(node, problems) => drop(self.reports.insert(*node, problems.clone())),
             AlertEdit::Backup(error) => {
                 self.backup_at = error.is_empty().then_some(now).or(self.backup_at);

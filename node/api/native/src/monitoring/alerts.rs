@@ -282,6 +282,7 @@ pub(crate) async fn store_channel(api: &Api, write: &Write, request: ChannelRequ
         done: 0,
         delivered_at: None,
         error: String::new(),
+        owner: None,
     };
     commit(api, write, name.as_str(), AlertEdit::AddChannel(channel)).await
 }
