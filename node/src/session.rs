@@ -126,8 +126,8 @@ impl LeaderCheck for LeaderProbe {
             // A leader that cannot write still answers reads.
             let is_stuck = core.leader() == Some(core.id) && core.disk.check().is_err();
             let patience = patience(core.consensus.timing(), core.silence());
-            let read = tokio::time::timeout(patience, propose::read_barrier(&core));
-            core.standing.fence.is_none() && !is_stuck && matches!(read.await, Ok(Ok(_)))
+            let read = propose::read_barrier_within(&core, patience);
+            core.standing.fence.is_none() && !is_stuck && read.await.is_ok()
         }
         .boxed()
     }

@@ -14,7 +14,7 @@ use swarm_model::ordering::IntoMap as _;
 use swarm_model::tenant::{Level, NamespaceSpec, TRUST_RULES_MAX, TrustRule, TrustRules};
 use swarm_signature::PublicKey;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::errors::ApiError;
 
@@ -39,7 +39,7 @@ pub(crate) async fn check(pass: &Pass, op: &Op) -> Result<(), ApiError> {
         return Ok(());
     }
     // The rules may just have been changed through another node.
-    timeout(CATCH_UP, pass.read_barrier()).await.ok();
+    pass.read_barrier_within(CATCH_UP).await.ok();
     let refused = refused(pass, uses, None).boxed().await;
     let first = refused.iter().find(|(it, why)| is_decided(it, why));
     first.map_or(Ok(()), |(_, why)| Err(refusal(why)))
