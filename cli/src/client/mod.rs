@@ -107,6 +107,11 @@ impl Client {
         &self.destination
     }
 
+    /// The one namespace that the user has named.
+    pub(crate) fn namespace(&self) -> Option<Namespace> {
+        self.destination.namespace.as_ref()?.to_str().ok()?.parse().ok()
+    }
+
     /// Whether the user has named this namespace, or has named none and it is the default.
     pub(crate) fn is_within(&self, namespace: &Namespace) -> bool {
         self.destination

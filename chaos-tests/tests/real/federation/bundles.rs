@@ -99,7 +99,7 @@ async fn a_full_stick_keeps_its_bundle(hub: &Place) -> Result<()> {
 }
 
 async fn bad_sticks_are_refused(lab: &Lab, ship: &Place) -> Result<()> {
-    let state = "swarm -n hub service ls; cd $SWARM_DATA_DIR; find . -path '*/blobs/*' -o -name 'bundle*' | sort";
+    let state = "swarm service ls -A; cd $SWARM_DATA_DIR; find . -path '*/blobs/*' -o -name 'bundle*' | sort";
     let before = ship.run(state).await?;
     let other = lab.site("borealis", "kind=ferry").await?;
     lab.hub.run("mkdir ferry; swarm bundle create --sites kind==ferry -o ferry").await?;

@@ -152,7 +152,7 @@ async fn list<S: Declaration>(
         let spec: ObjectSpec = object.spec.clone().into();
         (spec.namespace().to_string(), row(object))
     };
-    scope.show(objects.into_iter().map(scoped), &COLUMNS, &options.show)
+    scope.list(client, objects.into_iter().map(scoped), &COLUMNS, &options.show).await
 }
 
 /// Shows objects as JSON.

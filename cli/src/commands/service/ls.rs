@@ -166,7 +166,7 @@ impl Ls {
         let row = |entry: ServiceEntry| {
             (entry.service.spec.namespace.to_string(), ServiceRow::from(entry))
         };
-        self.scope.show(services.into_iter().map(row), &COLUMNS, &self.list.show)
+        self.scope.list(client, services.into_iter().map(row), &COLUMNS, &self.list.show).await
     }
 }
 

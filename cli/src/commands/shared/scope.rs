@@ -6,12 +6,13 @@ use clap::Args;
 use serde::Serialize;
 use swarm_model::namespace::Namespace;
 use swarm_model::ordering::{IntoMap as _, OrderBy as _};
-use swarm_native::types::{ServiceEntry, TaskEntry};
+use swarm_native::types::{NamespaceEntry, ServiceEntry, TaskEntry};
 
 use super::query::stale_query;
 use crate::client::Client;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
+use crate::output::warning;
 
 const COLUMN: Column = ("Namespace", "NAMESPACE", Cut::No);
 
@@ -40,6 +41,14 @@ impl<R: Row> Row for Scoped<R> {
     fn cell(&self, field: &str) -> Option<String> {
         self.row.cell(field)
     }
+}
+
+/// The namespace that the user has named, if it does not exist. Only a user who sees the others can tell.
+async fn unknown_namespace(client: &Client) -> Option<Namespace> {
+    let named = client.namespace()?;
+    let all: Vec<NamespaceEntry> = client.get("/v1/namespaces", stale_query(true)).await.ok()?;
+    let has = |name: &Namespace| all.iter().any(|it| it.spec.name == *name);
+    (has(&Namespace::default()) && !has(&named)).then_some(named)
 }
 
 impl Scope {
@@ -72,6 +81,30 @@ impl Scope {
             Some((task.id.to_string(), specs.get(&task.service)?.namespace.to_string()))
         };
         Ok(tasks.into_iter().filter_map(pair).collect())
+    }
+
+    /// Like [`Self::show`], but a list of a namespace that does not exist is an error. A namespace ends with its
+    /// last object, so the output for scripts only gets a warning.
+    ///
+    /// # Errors
+    /// [`Exit::NotFound`], or those of [`list::show`].
+    pub(crate) async fn list<R: Row>(
+        self,
+        client: &Client,
+        rows: impl ExactSizeIterator<Item = (String, R)>,
+        columns: &[Column],
+        options: &ShowOptions,
+    ) -> Result<(), Failure> {
+        if rows.len() == 0
+            && let Some(name) = unknown_namespace(client).await
+        {
+            let message = format!("namespace {name} not found: see `swarm namespace ls`");
+            if options.is_for_people() {
+                return Err(Failure::new(Exit::NotFound, message));
+            }
+            warning(&message);
+        }
+        self.show(rows, columns, options)
     }
 
     /// Prints rows, each given with its namespace. Only a list of all namespaces shows it, and is sorted by it.

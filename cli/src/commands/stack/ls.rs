@@ -59,6 +59,6 @@ impl Ls {
             *stacks.entry((name, spec.namespace.to_string())).or_default() += 1;
         }
         let row = |((name, namespace), services)| (namespace, StackRow { name, services });
-        self.scope.show(stacks.into_iter().map(row), &COLUMNS, &self.show)
+        self.scope.list(client, stacks.into_iter().map(row), &COLUMNS, &self.show).await
     }
 }

@@ -150,6 +150,6 @@ impl Ls {
         };
         let hidden = usize::from(volumes.iter().all(|it| it.status.backup.is_none()));
         let rows = volumes.into_iter().map(|it| (it.spec.namespace.to_string(), row(it)));
-        self.scope.show(rows, &COLUMNS[..COLUMNS.len() - hidden], &self.list.show)
+        self.scope.list(client, rows, &COLUMNS[..COLUMNS.len() - hidden], &self.list.show).await
     }
 }
