@@ -212,6 +212,8 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     } else if keeps_tasks && core.consensus.status_now().voters.iter().eq([&core.id]) {
         // A sole voter must become the leader to learn which of its records are committed.
         core.consensus.gate().open();
+        // No other node can tell that this one is read-only.
+        core.tasks.spawn("alerts", crate::alerts::run(all.alerts.clone()));
     }
     if keeps_tasks {
         start_agent(&all, agent_tasks, parts.config.offers.devices, images).await?;
@@ -261,10 +263,10 @@ fn spawn_loops(all: &Features, peers: &Peers) {
         "metered links",
         metered::run(core.clone(), move || Vec::from_iter(sandbox.node_addresses())),
     );
+    core.tasks.spawn("alerts", crate::alerts::run(all.alerts.clone()));
     if core.is_witness() {
         return;
     }
-    core.tasks.spawn("alerts", crate::alerts::run(all.alerts.clone()));
     core.tasks.spawn("volumes", volumes::run(all.worker.clone()));
     core.tasks.spawn("backups", crate::data::volume_backup::schedule::run(all.custody.clone()));
     core.tasks.spawn("copies", crate::data::inventory::run(all.custody.clone()));

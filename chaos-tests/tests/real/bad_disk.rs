@@ -11,8 +11,11 @@ use swarm_chaos::invariants::programs;
 use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{ClientError, Cluster, Swarm, busybox, processes, spec, wait_until};
 use swarm_native::types::{ServiceEntry, Written};
+use tokio::net::TcpListener;
 
+use crate::alerts::receiver::Receiver;
 use crate::networks::run;
+use crate::pages;
 use crate::reboots::booted;
 use crate::support::{SOON, create, fails};
 
@@ -143,6 +146,30 @@ async fn full_disk_refuses_writes_keeps_reads_and_recovers() -> Result<()> {
 }
 
 #[test(needs(CONTAINERS))]
+async fn a_volume_whose_disk_turns_read_only_is_a_problem() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let (dir, place) = (&cluster.nodes()[0].dir, cluster.scratch().join("disk"));
+    let disk = Small::mount(&place, "1m")?;
+    let script = format!(
+        "swarm alert settings --group 1s; swarm image import {} app:1
+        swarm volume create -o type=none -o o=bind -o device={} data
+        swarm service create --name web --update-monitor 100ms --mount src=data,dst=/data app:1 /bin/app",
+        busybox(cluster.scratch(), "one", "exec sleep 86400")?.display(),
+        place.display()
+    );
+    pages::run(dir, &script).await?;
+    for (how, is_listed) in [("ro", true), ("rw", false)] {
+        disk.remount(how)?;
+        let summary = format!("cannot write to {}", place.display());
+        wait_until("the list follows the disk", SOON, async || {
+            (run(dir, "alert ls").await.ok()?.contains(&summary) == is_listed).then_some(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[test(needs(CONTAINERS))]
 async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_writable()
 -> Result<()> {
     let mut cluster = Cluster::empty()?;
@@ -158,6 +185,14 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
     let write = ["exec", "web.1", "sh", "-c", "echo written >/file && cat /file /version"];
     assert_eq!(run(&write).await?.ok()?, "written\none");
 
+    let receiver = Receiver::serve(&cluster, TcpListener::bind("127.0.0.1:0").await?)?;
+    let alerts = format!(
+        "swarm alert settings --group 1s; swarm alert rule set no-quorum --for 0s
+        swarm alert channel add hook webhook {}/hook",
+        receiver.url
+    );
+    pages::run(&dir, &alerts).await?;
+
     // After a power failure, the disk is read-only.
     cluster.node(0).lose_machine()?;
     disk.remount("ro")?;
@@ -171,6 +206,8 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
     ensure!(log.contains("unnamed volumes are in memory"), "{log}");
     ensure!(run(&["image", "ls"]).await?.ok()?.contains("one"), "no image is listed");
     fails(&run(&["image", "tag", "app:one", "app:two"]).await?, 5, "is not writable")?;
+    let told = receiver.got("/hook", 200, 1).await?;
+    ensure!(told[0].body.contains("cannot write to its disk"), "{told:?}");
 
     disk.remount("rw")?;
     wait_until("images can be changed again", SOON, async || {

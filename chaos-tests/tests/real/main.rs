@@ -73,6 +73,7 @@ mod log_shipping;
 mod lost_data;
 mod lost_replica;
 mod lost_worker;
+mod machine_alerts;
 mod mounts;
 mod networks;
 mod no_quorum;

@@ -59,6 +59,11 @@ async fn a_node_without_nftables_names_the_feature_and_runs_tasks_without_a_netw
         log.contains(wanted).then_some(())
     })
     .await?;
+    run(&dir, "alert settings --group 1s").await?;
+    wait_until("a problem names the feature", SOON, async || {
+        run(&dir, "alert ls").await.ok()?.contains(wanted).then_some(())
+    })
+    .await?;
     run(&dir, "service create --name plain --runtime process -- /bin/sleep 86400").await?;
     let task = run(&dir, "service ps -q plain").await?;
 

@@ -103,7 +103,7 @@ pub(super) fn further_problems(status: &ClusterStatus) -> impl Iterator<Item = &
         let risks = status.risks.iter().map(|it| &it.message);
         let disks = status.full_disks.iter().map(|it| &it.reason);
         let mut shown = risks.chain(disks).chain(status.quarantined.iter().map(|it| &it.reason));
-        let is_shown = !problem.cause.is_empty() && shown.any(|it| it.starts_with(&problem.cause));
+        let is_shown = !problem.cause.is_empty() && shown.any(|it| it.contains(&problem.cause));
         problem.caused_by.is_none() && problem.rule != AlertRule::NoQuorum && !is_shown
     })
 }

@@ -25,6 +25,7 @@ macro_rules! verbs {
 }
 
 verbs! {
+    Addresses        "address ls"                         false;
     Alerts           "alert ls"                           false;
     Autolock         "autolock"                           false;
     BackUpCluster    "backup now"                         false;
@@ -40,6 +41,7 @@ verbs! {
     InspectNetwork   "network inspect"                    true;
     InspectSite      "site inspect"                       true;
     InspectVolume    "volume inspect"                     true;
+    NetworkStatus    "network status"                     false;
     NodeTasks        "node ps"                            true;
     ServiceLogs      "service logs"                       true;
     ServiceRuns      "service runs"                       true;
@@ -48,6 +50,7 @@ verbs! {
     Sites            "site ls"                            false;
     Status           "status"                             false;
     TestChannel      "alert channel test"                 true;
+    Tokens           "access-token ls"                    false;
     Top              "top"                                false;
     TrustRules       "trust ls"                           false;
 }

@@ -1,4 +1,4 @@
-//! The promises of channels, networks, failovers and unlock methods.
+//! The promises of channels, networks, quotas, images, failovers and unlock methods.
 
 use std::net::Ipv4Addr;
 
@@ -7,10 +7,16 @@ use swarm_data::holders::{self, host, is_lost};
 use swarm_data::lease::promised_fence;
 use swarm_model::address::Holder;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts};
+use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::image_copies::loaded_images;
+use swarm_model::node::Reachability;
+use swarm_model::tenant::Amounts;
+use swarm_model::units::Bytes;
 use swarm_model::view::View;
 
 use crate::advice::Verb;
+use crate::machine::REPAIR;
 use crate::policy::Policy;
 use crate::problem::{self, CLUSTER, qualified};
 
@@ -57,6 +63,69 @@ pub(crate) fn of_networks(view: &View) -> impl Iterator<Item = AlertProblem> {
     })
 }
 
+/// Whether a service publishes a port of a container in a network, which a host's firewall can stop.
+pub fn publishes_in_networks(view: &View) -> bool {
+    let mut templates = view.services.values().filter(|it| !it.removing).map(|it| &it.template);
+    templates.any(|it| !it.ports.is_empty() && !it.runtime.program().networks.is_empty())
+}
+
+/// The namespaces whose changes are refused, or soon will be. Services may declare their whole quota, but the
+/// stored objects grow without a deploy.
+pub(crate) fn of_quotas(view: &View) -> impl Iterator<Item = AlertProblem> {
+    let percent = Policy(&view.alerts).rule(AlertRule::NamespaceQuota, None).threshold;
+    view.namespaces.iter().filter_map(move |record| {
+        let (name, most) = (&record.spec.name, record.most());
+        let used = view.quota_used(name);
+        let (what, cause, step) = if !(Amounts { state: 0, ..used }).is_within(most) {
+            let cause = "its services declare more than the quota, so none can grow".to_owned();
+            ("exceeds its quota", cause, "Shrink or remove services, or raise the quota.")
+        } else if used.state >= most.state / 100 * u64::from(percent) {
+            let cause = format!("they take {percent}% or more of {}", Bytes(most.state));
+            let step =
+                "Remove configs, secrets, Helm releases or other objects that it no longer needs.";
+            ("is running out of room for objects", cause, step)
+        } else {
+            return None;
+        };
+
+        let texts: [&str; _] = [&format!("Namespace {name} {what}"), &cause, step];
+        let advice = Verb::InspectNamespace.within(name, name.as_str());
+        let found = problem::new(AlertRule::NamespaceQuota, CLUSTER, texts, advice);
+        Some(AlertProblem { part: name.to_string(), ..found })
+    })
+}
+
+/// The images from which services could not start again. Each problem has the name of its image.
+pub(crate) fn of_images(view: &View) -> impl Iterator<Item = AlertProblem> {
+    loaded_images(view).into_iter().filter_map(|image| {
+        let mut holders = image.holders.iter().filter_map(|it| view.nodes.get(it));
+        if holders.any(|it| it.status.reachability != Reachability::Down) {
+            return None;
+        }
+        let mut users = view.services_with(Feature::Digest(image.digest));
+        let user = users.find(|it| view.namespaces.tenant(&it.spec.namespace) == image.tenant)?;
+        let (caused_by, cause) = match image.holders.first() {
+            Some(&down) => (
+                AlertTarget::Node(down),
+                "in no registry, and only on nodes that are down: start one of them, or load it again",
+            ),
+            None => (AlertTarget::Service(user.id), "in no registry, and on no node: load it again"),
+        };
+
+        let (namespace, service) = (&user.spec.namespace, user.spec.name.as_str());
+        let texts: [&str; _] = [
+            &format!("Image {} of service {} is lost", image.name, qualified(namespace, service)),
+            cause,
+            "Load it from an archive, or deploy another image.",
+        ];
+        let (object, advice) =
+            ((AlertTarget::Cluster, image.name), Verb::ServiceTasks.within(namespace, service));
+        let found = problem::new(AlertRule::ImageLost, object, texts, advice);
+        let part = qualified(namespace, image.digest);
+        Some(AlertProblem { part, caused_by: Some(caused_by), ..found })
+    })
+}
+
 /// The volumes with `--on-node-loss restore` that would not fail over.
 pub(crate) fn of_failovers(view: &View) -> impl Iterator<Item = AlertProblem> {
     view.backups.keys().filter_map(|&id| {
@@ -80,7 +149,7 @@ pub(crate) fn of_failovers(view: &View) -> impl Iterator<Item = AlertProblem> {
 }
 
 /// Why the data of the volume `id` on `node` would not fail over as promised, and what helps.
-pub fn failover_obstacle(view: &View, id: ObjectId, node: NodeId) -> Option<String> {
+fn failover_obstacle(view: &View, id: ObjectId, node: NodeId) -> Option<String> {
     view.nodes.get(&node).filter(|_| fails_over(view, id))?;
     let why = match DataSet::of(view, id, node).failover_obstacle() {
         Some(why) => format!("{why}: remove the cause, or use --on-node-loss wait"),
@@ -93,6 +162,13 @@ pub fn failover_obstacle(view: &View, id: ObjectId, node: NodeId) -> Option<Stri
         }
     };
     Some(format!("{} cannot fail over, as {why}", holders::title(view, id)))
+}
+
+/// The problem of the only voter, if it cannot write. Like a lost quorum, it cannot be stored.
+pub fn unwritable(node: &str, cause: &str) -> AlertProblem {
+    let summary =
+        format!("Node {node} cannot write to its disk, so the cluster accepts no changes");
+    problem::new(AlertRule::NoQuorum, CLUSTER, [&summary, cause, REPAIR], Verb::Doctor.alone())
 }
 
 /// The problem of nodes that have no working method to unlock themselves.

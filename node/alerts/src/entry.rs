@@ -38,7 +38,7 @@ pub struct AlertEntry {
     pub state: AlertState,
     /// The severity of the rule.
     pub severity: AlertSeverity,
-    /// When the problem began; unknown while it is pending.
+    /// When the problem began. While it is pending, when the answering node first saw it.
     pub since: Option<Timestamp>,
     /// When the problem ended, if its alert is resolved.
     pub ended_at: Option<Timestamp>,

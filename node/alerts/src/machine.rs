@@ -13,6 +13,8 @@ use swarm_model::ordering::OrderBy as _;
 use swarm_model::units::{Bytes, Timestamp};
 
 use crate::advice::{Advice, Verb};
+use crate::expiry;
+use crate::fault::Fault;
 use crate::policy::Policy;
 use crate::problem::{self, one_line};
 
@@ -22,6 +24,9 @@ const HYSTERESIS: u32 = 2;
 const OVERDUE: u32 = 75;
 /// How long a loss of log lines counts as a problem.
 const LOSS_SHOWN: Duration = Duration::from_secs(600);
+/// What helps with a read-only disk.
+pub(crate) const REPAIR: &str =
+    "Look for disk errors in the kernel's log, check the file system, and mount it for writing.";
 
 /// A file system with data of the node or of its tasks.
 #[derive(Debug, Clone, Default)]
@@ -41,7 +46,7 @@ pub struct Disk {
 pub enum Obstacle {
     /// The trust rules of its namespace refuse its image, for this reason.
     Distrust(String),
-    /// The source of a bind mount is gone.
+    /// The source of a bind mount, a device or the program is gone.
     MissingPath(String),
 }
 
@@ -54,6 +59,8 @@ pub struct MachineFacts {
     pub memory: Option<(u64, u64)>,
     /// When the node's certificate was issued, and when it expires.
     pub certificate: Option<(Timestamp, Timestamp)>,
+    /// When the node's kubeconfig was issued, and when it expires.
+    pub kubeconfig: Option<(Timestamp, Timestamp)>,
     /// Name, finding and remedy of a failed check of `swarm doctor`.
     pub failed_check: Option<[String; 3]>,
     /// The time of the newest loss of log lines, and its cause.
@@ -64,6 +71,10 @@ pub struct MachineFacts {
     pub quotas: Vec<(Namespace, (u64, u64))>,
     /// The setting that limits a table of the kernel, with the total and the available entries.
     pub kernel_tables: Vec<(&'static str, (u64, u64))>,
+    /// The daemon or a service, with the total and the available file descriptors of its process.
+    pub open_files: Vec<(String, (u64, u64))>,
+    /// What has stopped working.
+    pub faults: Vec<Fault>,
     /// The namespace and the name of each service with an obstacle.
     pub obstacles: Vec<(Namespace, String, Obstacle)>,
 }
@@ -85,6 +96,7 @@ pub fn machine_problems(
 ) -> Vec<AlertProblem> {
     let mut report = Report { table, id, name, found: Vec::new() };
     facts.disks.iter().for_each(|it| report.disk(it));
+    facts.faults.iter().for_each(|it| report.fault(it));
     report.resources(facts);
     report.upkeep(facts, now);
     report.obstacles(facts);
@@ -164,6 +176,54 @@ impl Report<'_> {
         }
     }
 
+    fn fault(&mut self, fault: &Fault) {
+        let node = self.id.short();
+        let tasks = Verb::NodeTasks.of(&node);
+        match fault {
+            Fault::ReadOnly(name) => {
+                let place = if name.is_empty() { "its data directory" } else { name };
+                let texts: [&str; _] =
+                    [&format!("cannot write to {place}"), "the file system is read-only", REPAIR];
+                self.add((AlertRule::DiskFault, name), texts, tasks);
+            }
+            Fault::Disk { name, why } => {
+                let step = "Check that disk or its server, and the kernel's log of the node.";
+                let texts: [&str; _] = [&format!("cannot use {name}"), why, step];
+                self.add((AlertRule::DiskFault, name), texts, tasks);
+            }
+            Fault::Share { namespace, volume, why } => {
+                let name = problem::qualified(namespace, volume);
+                let step = "Check its server, and the network to it.";
+                let texts: [&str; _] = [&format!("The share of volume {name} fails"), why, step];
+                let advice = Verb::InspectVolume.within(namespace, volume);
+                self.add((AlertRule::ShareFault, &name), texts, advice);
+            }
+            Fault::Networks(why) => {
+                let step = "Run the command on that node: it names the remedy.";
+                let texts = ["has a fault in its container networks", why, step];
+                self.add((AlertRule::NetworkFault, ""), texts, Verb::Doctor.alone());
+            }
+            Fault::Paths { nodes, port } => {
+                let texts: [&str; _] = [
+                    "The port for networks is blocked between nodes",
+                    &format!("no direct answer from {}", nodes.join(", ")),
+                    &format!(
+                        "Open UDP port {port} between the nodes. Until then, containers have at best a slower path."
+                    ),
+                ];
+                self.add((AlertRule::PathBlocked, ""), texts, Verb::NetworkStatus.alone());
+            }
+            Fault::Unheld(address) => {
+                let texts: [&str; _] = [
+                    &format!("No node holds the floating address {address}"),
+                    "none of the nodes that are up can take it",
+                    "Free the address, or bring up a node in its subnet.",
+                ];
+                self.add((AlertRule::AddressUnheld, ""), texts, Verb::Addresses.alone());
+            }
+        }
+    }
+
     fn resources(&mut self, facts: &MachineFacts) {
         let (kind, memory) = ((AlertRule::MemoryUsage, ""), facts.memory.unwrap_or_default());
         if let Some(cause) = self.usage(kind, memory, &Bytes(memory.0)) {
@@ -188,6 +248,15 @@ impl Report<'_> {
                 self.add(kind, [&what, &cause, step], Verb::Top.alone());
             }
         }
+        for (user, files) in &facts.open_files {
+            let kind = (AlertRule::KernelLimit, user.as_str());
+            if let Some(cause) = self.usage(kind, *files, &format!("{} descriptors", files.0)) {
+                let what = format!("is running out of open files for {user}");
+                let step = "Look for a leak, or raise the limit: --ulimit nofile of a container, or else \
+                            LimitNOFILE of the daemon.";
+                self.add(kind, [&what, &cause, step], Verb::Top.alone());
+            }
+        }
     }
 
     fn upkeep(&mut self, facts: &MachineFacts, now: Timestamp) {
@@ -201,6 +270,14 @@ impl Report<'_> {
                 "Check the clock and the log of that node.",
             ];
             self.add((AlertRule::Certificate, ""), texts, doctor);
+        }
+        if let Some((_, end)) = facts.kubeconfig.filter(|it| expiry::is_due(self.table, *it, now)) {
+            let texts: [&str; _] = [
+                "has a kubeconfig that expires",
+                &format!("its key is valid until {end}"),
+                "On that node, extend it with `swarm kubeconfig --ttl 365d`.",
+            ];
+            self.add((AlertRule::Certificate, "kubeconfig"), texts, Verb::Tokens.alone());
         }
         if let Some([check, found, fix]) = &facts.failed_check {
             let texts: [&str; _] =
@@ -240,7 +317,7 @@ impl Report<'_> {
                         problem::qualified(namespace, service)
                     ),
                     format!("{path} no longer exists"),
-                    "Bring the path back, or remove the mount.",
+                    "Bring it back, or change the service.",
                     Verb::ServiceTasks.within(namespace, service),
                 ),
             };

@@ -13,7 +13,8 @@ use crate::advice::Verb;
 use crate::problem::{self, CLUSTER};
 
 /// The rules whose reports concern a namespace.
-const OF_NAMESPACES: [AlertRule; 2] = [AlertRule::StorageQuota, AlertRule::CannotRestart];
+const OF_NAMESPACES: [AlertRule; 3] =
+    [AlertRule::StorageQuota, AlertRule::CannotRestart, AlertRule::ShareFault];
 
 /// What nodes announce by gossip, which also works for a node that cannot write.
 #[derive(Debug, Clone, Default)]

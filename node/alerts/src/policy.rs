@@ -99,7 +99,9 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         }
         AlertRule::DiskFilling => "such a disk will be full within # hours",
         AlertRule::MemoryUsage => "#% of a node's memory are in use",
-        AlertRule::Certificate => "a node's certificate is overdue for renewal",
+        AlertRule::Certificate => {
+            "a node's certificate is overdue for renewal, or its kubeconfig expires"
+        }
         AlertRule::Doctor => "a check of `swarm doctor` fails",
         AlertRule::LogsLost => "log lines were lost on their way to a sink",
         AlertRule::BackupFailed => "the last backup failed, after an earlier one succeeded",
@@ -115,7 +117,9 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::Crashes => "a task has crashed # times in 4 hours",
         AlertRule::JobOverdue => "a job cannot run, or has had no result until its next due time",
         AlertRule::StorageQuota => "a namespace uses #% of its storage quota on a node",
-        AlertRule::KernelLimit => "#% of a node's process ids or tracked connections are in use",
+        AlertRule::KernelLimit => {
+            "#% of a limit for threads, open files or tracked connections are in use"
+        }
         AlertRule::PortTaken => "another program occupies a published port",
         AlertRule::Quarantine => "a node does not take part in consensus",
         AlertRule::SinkFailing => "a log sink accepts no lines",
@@ -127,6 +131,16 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::SiteCritical => "a critical alert fires on sites",
         AlertRule::SiteWarning => "a warning fires on sites, or a release has failed there",
         AlertRule::FleetEmpty => "a fleet selects no site",
+        AlertRule::DiskFault => "a disk with data is read-only, fails or does not answer",
+        AlertRule::ShareFault => "a mounted share fails or does not answer",
+        AlertRule::NetworkFault => "a node's data plane fails, or its firewall stops containers",
+        AlertRule::PathBlocked => "the port for networks is blocked between two nodes",
+        AlertRule::AddressUnheld => "no node holds a floating address",
+        AlertRule::ImageLost => "a service's image is in no registry, and on no node that is up",
+        AlertRule::TokenExpiring => "an access token expires within # days",
+        AlertRule::NamespaceQuota => {
+            "a tenant's objects take #% of their limit, or a namespace exceeds its quota"
+        }
     };
     text.replace('#', &threshold.to_string())
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_control::why_stranded;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, HOUR};
 use swarm_model::anchor::{Anchor, anchor};
 use swarm_model::job::RunPhase;
@@ -35,6 +36,11 @@ pub(crate) struct Examination<'a> {
     tasks: Vec<&'a Task>,
     slots: BTreeMap<Slot, SlotState<'a>>,
     ready: usize,
+}
+
+/// Why `service` lacks tasks, whichever rules are on; `None` if they are all ready or starting.
+pub fn shortage(view: &View, service: &Service, now: Timestamp) -> Option<AlertProblem> {
+    Examination::new(view, service, now).lacking(AlertRule::ServiceDegraded, "is degraded")
 }
 
 impl<'a> Examination<'a> {
@@ -131,7 +137,7 @@ impl<'a> Examination<'a> {
                 && self.slots.contains_key(&it.slot)
                 && crashed_at(it).is_some_and(|at| self.now.since(at) < HOUR)
         })?;
-        // The count is only in the leader's memory, so an alert that fires goes on without it.
+        // The count is only in memory, so an alert that fires goes on without it.
         let key = (AlertTarget::Service(self.service.id), AlertRule::ServiceDown);
         let alert = self.view.alerts.open.get(&key).filter(|it| it.ended_at.is_none());
         let is_firing = alert.is_some_and(|it| it.problem.rule == AlertRule::Crashes);
@@ -183,12 +189,13 @@ impl<'a> Examination<'a> {
         let mut found = self.found(rule, what, Some(task), step);
         if let Some(node) = node.and_then(|id| self.view.nodes.get(&id)) {
             let anchor = anchor(self.view, self.service, task);
+            let wait = why_stranded(self.view, task, self.now);
             let (task, name) = (slot::label(task), &node.description.hostname);
             let cause = match anchor {
                 Some(Anchor::Data(store)) => {
                     format!("{task} cannot move: {store} is on {name}, which is down")
                 }
-                _ => format!("{task} ran on {name}, which is down"),
+                _ => format!("{task} {}", wait.unwrap_or(format!("ran on {name}, which is down"))),
             };
             found.cause = problem::one_line(&cause);
             found.caused_by = Some(AlertTarget::Node(node.id));
@@ -271,7 +278,7 @@ impl<'a> Examination<'a> {
             (false, false) => ("Service", name),
         };
         let summary = format!("{noun} {} {what}", problem::qualified(&spec.namespace, shown));
-        let cause = task.map(|it| slot::cause(self.view, it)).unwrap_or_default();
+        let cause = task.map(|it| slot::cause(self.view, it, self.now)).unwrap_or_default();
         let (object, advice) =
             ((AlertTarget::Service(self.service.id), name), verb.within(&spec.namespace, name));
         let mut found = problem::new(rule, object, [&summary, &cause, step], advice);

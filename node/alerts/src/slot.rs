@@ -108,7 +108,7 @@ pub(crate) fn last_exit(task: &Task) -> Option<ExitStatus> {
 }
 
 /// What is wrong with `task`, in words.
-pub(crate) fn cause(view: &View, task: &Task) -> String {
+pub(crate) fn cause(view: &View, task: &Task, now: Timestamp) -> String {
     let status = &task.status;
     let probe = status.health.as_ref().filter(|it| !it.ready && !it.message.is_empty());
     let why = match (last_exit(task), probe) {
@@ -119,7 +119,12 @@ pub(crate) fn cause(view: &View, task: &Task) -> String {
     };
     let node = task.node.and_then(|id| view.nodes.get(&id));
     let place = node.map(|it| format!(" on {}", it.description.hostname)).unwrap_or_default();
-    format!("{}{place}: {why}", label(task))
+    match outlook(view, task, now) {
+        Outlook::GivenUp { reason } => format!("{}{place}: {why}; {reason}", label(task)),
+        Outlook::Open | Outlook::Done | Outlook::Waits { .. } => {
+            format!("{}{place}: {why}", label(task))
+        }
+    }
 }
 
 /// What users call `task` within its service.

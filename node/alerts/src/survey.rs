@@ -15,7 +15,7 @@ use crate::policy::Policy;
 use crate::restarts::Ends;
 use crate::service::Examination;
 use crate::slot::idle_dependencies;
-use crate::{cluster, problem};
+use crate::{cluster, expiry, problem};
 
 /// Follows the views of one cluster.
 #[derive(Debug, Default)]
@@ -43,9 +43,11 @@ impl Survey {
         self.examined = self.watched.len();
         if earlier.revision != view.revision {
             self.timeless = cluster::of_networks(view).chain(cluster::of_failovers(view)).collect();
+            self.timeless.extend(cluster::of_quotas(view).chain(cluster::of_images(view)));
         }
         let mut all = nodes::problems(view, announced);
         all.extend(cluster::of_channels(&view.alerts).chain(self.timeless.iter().cloned()));
+        all.extend(expiry::of_tokens(view, now));
         all.retain(|it| Policy(&view.alerts).rule(it.rule, None).enabled);
         if !view.backups.contains_key(&swarm_model::backup::CLUSTER) {
             all.extend(problem::of_backups(&view.alerts, now));

@@ -83,9 +83,7 @@ fn of_services(fed: &Federation) -> Vec<AlertProblem> {
     let (hub, reports, mut unhealthy) = (fed.hub(), hub::reports(fed), BTreeMap::new());
     for (name, _) in hub.sites() {
         let all = reports.summary(name).filter(|it| !it.held).into_iter().flat_map(|it| &it.fleets);
-        for report in
-            all.filter(|it| it.running.is_some() && !it.healthy && it.stage != Stage::Applying)
-        {
+        for report in all.filter(|it| it.is_unhealthy()) {
             if reports.is_online(name) && hub.selects(&report.fleet, name) {
                 let (count, ..) =
                     unhealthy.entry(&report.fleet).or_insert((0, name, &report.message));

@@ -58,7 +58,8 @@ pub(crate) fn cpu() -> Option<(u64, u64)> {
     Some(((user + nice + system + irq + softirq) * 1000 / clock_ticks_per_second(), cores as u64))
 }
 
-pub(crate) fn memory() -> Option<Space> {
+/// The memory of the machine.
+pub fn memory() -> Option<Space> {
     let info = text("/proc/meminfo");
     Some(Space {
         total: field(&info, "MemTotal")? << 10,
@@ -82,6 +83,8 @@ pub fn tables() -> Vec<(&'static str, (u64, u64))> {
         text("/proc/loadavg").split_once('/').and_then(|it| numbers(it.1).first().copied());
     let used = [
         ("kernel.pid_max", threads),
+        ("kernel.threads-max", threads),
+        ("fs.file-max", number("/proc/sys/fs/file-nr")),
         ("net.netfilter.nf_conntrack_max", number("/proc/sys/net/netfilter/nf_conntrack_count")),
     ];
     let table = |(setting, used): (&'static str, Option<u64>)| {
@@ -89,6 +92,13 @@ pub fn tables() -> Vec<(&'static str, (u64, u64))> {
         Some((setting, (total, total.saturating_sub(used?))))
     };
     used.into_iter().filter_map(table).collect()
+}
+
+/// The total and the available file descriptors of a process.
+pub fn open_files(pid: u32) -> Option<(u64, u64)> {
+    let total = field(&text(format!("/proc/{pid}/limits")), "Max open files")?;
+    let used = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count();
+    Some((total, total.saturating_sub(used as u64)))
 }
 
 pub(crate) fn oom_kills() -> Option<u64> {

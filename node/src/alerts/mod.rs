@@ -1,5 +1,6 @@
 //! Alerting in a running node. The crate `swarm-alerts` decides; this module measures, proposes and sends.
 
+mod checkup;
 mod courier;
 mod destination;
 mod machine;
@@ -9,6 +10,7 @@ pub(crate) mod requests;
 mod smtp;
 mod storage;
 mod table;
+mod trial;
 mod watch;
 
 use std::sync::Arc;
@@ -27,6 +29,7 @@ pub(crate) async fn run(alerts: Arc<Alerts>) {
         tokio::join!(
             quorum::keep(&alerts, notice),
             watch::run(&alerts, notice),
+            trial::run(&alerts),
             courier::run(&alerts, notice)
         )
     };

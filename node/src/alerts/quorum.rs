@@ -88,9 +88,9 @@ pub(super) async fn keep(core: &Core, notice: &watch::Sender<Notice>) {
     }
 }
 
-/// Whether this node is in contact with a leader that has a majority.
+/// Whether this node is in contact with a leader that has a majority. A node that cannot write is not.
 pub(super) fn exists(core: &Core) -> bool {
-    core.silence().is_some_and(|it| it <= core.stretch(SILENCE))
+    core.standing.fence.is_none() && core.silence().is_some_and(|it| it <= core.stretch(SILENCE))
 }
 
 /// What a node remembers about its quorum.
@@ -135,7 +135,10 @@ impl Outage {
             let heard = core.heard();
             let managers = view.nodes.values().filter(|it| it.spec.role == Role::Manager);
             let sender = managers.map(|it| it.id).find(|id| *id == core.id || heard.contains(id));
-            let problem = problem(view, core.id, &core.consensus.status_now().voters, &heard)?;
+            let mut problem = problem(view, core.id, &core.consensus.status_now().voters, &heard)?;
+            if let Some(why) = &core.standing.fence {
+                problem = swarm_alerts::cluster::unwritable(&core.description.hostname, why);
+            }
             if !is_due || sender != Some(core.id) || policy.silenced_until(&problem, now).is_some()
             {
                 return None;

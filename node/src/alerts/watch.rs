@@ -13,7 +13,7 @@ use swarm_net::gossip::StatusKey;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::machine::Machine;
+use super::machine::{Machine, PAUSE};
 use super::quorum::{self, Notice, Outage};
 use super::table;
 use crate::alerts::part::Alerts;
@@ -27,7 +27,8 @@ const OUTPUT_PATIENCE: Duration = Duration::from_secs(3);
 pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>) {
     let (began, mut machine, mut outage) =
         (Instant::now(), Machine::default(), Outage::after(&notice.borrow()));
-    let (mut leading, mut had_quorum) = (None, false);
+    let (mut survey, mut surveyed_at) = (Survey::default(), None);
+    let (mut engine, mut had_quorum) = (None, false);
     loop {
         let interval = Policy(&alerts.consensus.view().alerts).interval();
         swarm_net::tick::sleep(interval).await;
@@ -43,10 +44,15 @@ pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>) {
         });
         had_quorum = has_quorum;
         let may_write = has_quorum && table::is_writable(alerts, &view);
-        if may_write && alerts.leadership.borrow().is_some() {
-            lead(alerts, &view, leading.get_or_insert_default(), uptime).await;
-        } else {
-            leading = None;
+        let leads = may_write && alerts.leadership.borrow().is_some();
+        engine.take_if(|_| !leads);
+        // Each node follows the problems, so that it knows their age, and as a new leader the earlier crashes.
+        if leads || surveyed_at.is_none_or(|it| uptime - it >= interval * PAUSE) {
+            surveyed_at = Some(uptime);
+            let problems = examine(alerts, &view, &mut survey);
+            if leads {
+                lead(alerts, &view, problems, engine.get_or_insert_default(), uptime).await;
+            }
         }
         if may_write {
             machine.report(alerts, &view, uptime).await;
@@ -54,12 +60,7 @@ pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>) {
     }
 }
 
-async fn lead(
-    alerts: &Alerts,
-    view: &Arc<View>,
-    (survey, engine): &mut (Survey, Engine),
-    uptime: Duration,
-) {
+fn examine(alerts: &Alerts, view: &Arc<View>, survey: &mut Survey) -> Vec<AlertProblem> {
     let now = alerts.clock.now();
     let (status, source) = (alerts.consensus.status_now(), &alerts.problem_source);
     let around = Surroundings {
@@ -67,8 +68,19 @@ async fn lead(
         announced: announcements(alerts, view),
         source: Some(source),
     };
-    let mut problems = list::problems(survey, view, &around, now);
-    source.note(&view.alerts, &problems);
+    let problems = list::problems(survey, view, &around, now);
+    source.note(&view.alerts, &problems, now);
+    problems
+}
+
+async fn lead(
+    alerts: &Alerts,
+    view: &View,
+    mut problems: Vec<AlertProblem>,
+    engine: &mut Engine,
+    uptime: Duration,
+) {
+    let now = alerts.clock.now();
     table::keep_storable(view, now, &mut problems);
     let Some(mut step) = engine.step(&view.alerts, &problems, now, uptime) else { return };
     if Policy(&view.alerts).log_lines() {

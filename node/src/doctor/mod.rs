@@ -83,7 +83,8 @@ pub(crate) fn first_failure(inputs: &Inputs, issued_at: Timestamp) -> Option<Fin
     findings.push(kernel::check());
     findings.extend(disk::without_writing(&inputs.data_dir).into_iter().take(1));
     findings.extend(volumes::check(&inputs.data_dir));
-    findings.into_iter().find(|it| it.verdict == Verdict::Bad)
+    let failed = findings.into_iter().find(|it| it.verdict == Verdict::Bad);
+    failed.or_else(|| impostors::check(&inputs.impersonated))
 }
 
 #[cfg(test)]

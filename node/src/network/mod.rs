@@ -94,6 +94,21 @@ pub(crate) async fn status(core: &Core) -> Option<Status> {
     }
 }
 
+/// The answer of the data plane to [`Request::Status`] or [`Request::Measure`].
+///
+/// # Errors
+/// The reason, if the data plane does not answer.
+pub(crate) async fn examine(core: &Core, request: Request) -> Result<Status, String> {
+    match ask(core, request).await {
+        Ok(Response::Status(status)) => Ok(status),
+        Ok(_) => Err("the data plane sent an unexpected answer".to_owned()),
+        Err(error) => {
+            let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
+            Err(why.map_or_else(|_none| error.to_string(), |why| format!("{error}: {why}")))
+        }
+    }
+}
+
 /// Has the data plane probe the network path to each other node, and returns the results.
 ///
 /// # Errors
@@ -102,14 +117,12 @@ pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, S
     if !rustix::process::geteuid().is_root() {
         return Err("a node without root has no data plane: ask a node with root".to_owned());
     }
-    match ask(core, Request::Measure).await {
-        Ok(Response::Status(status)) => Ok(status.peers),
-        Ok(_) => Err("the data plane sent an unexpected answer".to_owned()),
-        Err(error) => {
-            let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
-            Err(why.map_or_else(|_none| error.to_string(), |why| format!("{error}: {why}")))
-        }
-    }
+    Ok(examine(core, Request::Measure).await?.peers)
+}
+
+/// Whether this node needs a data plane.
+pub(crate) fn is_wanted(core: &Core, view: &Arc<View>) -> bool {
+    has_networks(view) && !core.is_witness() && rustix::process::geteuid().is_root()
 }
 
 /// Runs until the node stops. `listen` is the listening address of the mesh.

@@ -94,7 +94,9 @@ fn is_own_lock(node: swarm_model::id::NodeId, op: &Op) -> bool {
 /// A refusal that gives the reason and says on which nodes users may request the change.
 pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     let Peer { node_id, role, .. } = from;
-    if is_own_lock(node_id, op) {
+    if is_own_lock(node_id, op)
+        || matches!(op, Op::Alerts(it) if matches!(**it, AlertEdit::Report(id, _) if id == node_id))
+    {
         return Ok(());
     }
     if role == Role::Witness && !matches!(op, Op::ReportCertificate { .. }) {
@@ -108,9 +110,6 @@ pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
         | Op::ReportImages { node: id, .. }
         | Op::ReportCertificate { id, .. } if *id == node_id
     ) {
-        return Ok(());
-    }
-    if matches!(op, Op::Alerts(it) if matches!(**it, AlertEdit::Report(id, _) if id == node_id)) {
         return Ok(());
     }
     if matches!(op, Op::Backups(_, it) if matches!(**it, BackupEdit::Report(id, _) if id == node_id))

@@ -19,6 +19,7 @@ const TOOLS: Need = Need::Installed("prometheus");
 
 const SERVICES: &str = r#"
 root network create back
+root alert rule set node-down --for 1s; root alert rule set disk-usage --off
 root service create --name busy --constraint node.role==worker --network back --limit-cpu 0.05 --limit-memory 128m \
     app:1 sh -c 'busybox dd if=/dev/zero of=/dev/shm/x bs=1M count=30; while :; do :; done'
 root service create --name site --mode global --publish mode=host,target=80,published=9900 \
@@ -121,7 +122,7 @@ async fn prometheus_scrapes_every_node_also_after_a_manager_has_died() -> Result
     it.value(r#"count(up{job="swarm"} == 0) >= 3 and sum(up{job="swarm"}) == 4"#).await?;
     it.value(r#"count(container_last_seen{container="busy"}) == 1 and count(kube_node_info) == 4"#)
         .await?;
-    it.value(r#"count(ALERTS{alertname="SwarmNodeDown"}) == 1"#).await?;
+    it.value(r#"count(ALERTS{alertname="SwarmAlert", rule="node-down"}) == 1"#).await?;
 
     // The last manager cannot know whether the others have gone on without it.
     it.cluster.node((relay + 1) % 3).kill()?;

@@ -97,6 +97,28 @@ async fn a_hub_reports_what_its_sites_could_not_start_again() -> Result<()> {
     hub.shows("swarm alert ls | grep till | grep -vc Ended || true", "0\n").await.map(drop)
 }
 
+#[test(needs(SITE, NFT))]
+async fn a_lost_node_under_a_fleet_is_one_problem_of_the_hub() -> Result<()> {
+    let lab = Lab::start(1, 0).await?;
+    let (hub, mut site) = (&lab.hub, lab.cluster("berlin", 1, 1).await?);
+    lab.join(&site, "kind=store", "--rights admin").await?;
+    site.run("swarm alert settings --group 1s; swarm alert rule set node-down --for 1s").await?;
+    hub.image("app:1", "exec /bin/busybox sleep 9999", 0).await?;
+    let place = "deploy: {placement: {constraints: [node.role==worker]}}";
+    lab.file(
+        "app.yaml",
+        format!("services: {{app: {{image: 'app:1', command: [/bin/app], {place}}}}}"),
+    )?;
+    hub.run("swarm fleet deploy pos -f app.yaml --sites kind==store --soak 0s").await?;
+
+    site.cluster.node(1).lose_machine()?;
+    site.shows("swarm alert ls | grep node-down", "firing").await?;
+    hub.shows("swarm site inspect berlin | tr -d ' '", r#""Alerts":1"#).await?;
+    let shown = hub.shows("swarm alert ls", "berlin: node ").await?;
+    ensure!(shown.contains("fleet-unhealthy") && !shown.contains("site-critical"), "{shown}");
+    Ok(())
+}
+
 async fn bad_release(lab: &Lab, site: &Place) -> Result<()> {
     const POS: &str = r#"{namespace="default",fleet="pos""#;
     let hub = &lab.hub;

@@ -3,15 +3,20 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use swarm_alerts::{Announcements, Disk, MachineFacts, Obstacle, Survey, machine_problems};
+use swarm_alerts::{Announcements, Disk, Fault, MachineFacts, Obstacle, Survey, machine_problems};
 use swarm_data::sample;
-use swarm_model::alert::{AlertEdit, AlertRule};
+use swarm_model::access::{AccessEdit, Account, Credential, CredentialKind};
+use swarm_model::alert::{AlertEdit, AlertRule, AlertRuleSpec, HOUR};
 use swarm_model::command::Op;
-use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::container::ContainerSpec;
+use swarm_model::edit::Edit;
+use swarm_model::id::{AccountId, CredentialId, NodeId, ObjectId};
 use swarm_model::namespace::Namespace;
 use swarm_model::network::NetworkSpec;
 use swarm_model::node::NodeSpec;
+use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
+use swarm_model::tenant::{NamespaceEdit, NamespaceSpec, Quota};
 
 use crate::NOTHING;
 use crate::site::{NODE, Site, service};
@@ -27,6 +32,11 @@ fn check(site: &mut Site, alert: &str, mend: impl FnOnce(&mut Site)) {
     site.run(4200);
     assert_eq!(site.told(), [alert.to_owned(), format!("-{alert}")]);
     assert!(site.problems.is_empty(), "{:?}", site.problems);
+}
+
+fn threshold(rule: AlertRule, value: u32) -> AlertEdit {
+    let spec = AlertRuleSpec { threshold: Some(value), ..AlertRuleSpec::default() };
+    AlertEdit::Rule(None, rule, Some(spec))
 }
 
 fn job(cron: &str, overlap: &str) -> ServiceSpec {
@@ -76,7 +86,7 @@ fn a_job_may_be_slower_than_its_schedule_or_miss_it_while_the_site_is_off() {
     site.life = 1200;
     site.create(job("0 * * * *", "skip"));
     site.run(5400);
-    site.skip(swarm_model::alert::HOUR * 100);
+    site.skip(HOUR * 100);
     site.change_leader();
     assert!(!site.run(7200));
 }
@@ -93,6 +103,23 @@ fn a_slow_crash_loop_is_one_problem_also_for_a_new_leader() {
             it.life = u64::MAX;
         });
     }
+}
+
+#[test]
+fn a_follower_counts_the_crashes_that_the_view_has_forgotten() {
+    let (mut site, mut follower) = (Site::new(1), Survey::default());
+    site.life = 300;
+    site.edit(threshold(AlertRule::Crashes, 10));
+    site.create(service("web", 1, "bad"));
+    for _ in 0..90 {
+        site.run(30);
+        follower.problems(&Arc::new(site.view().clone()), &site.announced, site.now());
+    }
+    assert_eq!(site.told(), NOTHING);
+    site.change_leader();
+    site.leader.0 = follower;
+    site.run(700);
+    assert_eq!(site.told(), ["crashes web"]);
 }
 
 #[test]
@@ -165,6 +192,77 @@ fn a_failover_that_cannot_happen_is_a_problem() {
     }
 }
 
+#[test]
+fn an_image_that_no_node_has_is_lost_although_its_service_runs() {
+    let (mut site, digest) = (Site::new(1), format!("sha256:{}", "a".repeat(64)));
+    let mut spec = service("web", 1, "good");
+    let (image, program) =
+        (format!("app:1@{digest}"), spec.task_template.runtime.program().clone());
+    let container = ContainerSpec { image, program, ..ContainerSpec::default() };
+    spec.task_template.runtime = RuntimeSpec::Container(container.into());
+    site.create(spec);
+    let hold = |site: &mut Site, digests| site.apply(Op::ReportImages { node: NODE, digests });
+    hold(&mut site, vec![digest.clone()]);
+    assert!(!site.run(60), "{:?}", site.problems);
+    hold(&mut site, Vec::new());
+    check(&mut site, "image-lost app:1", |it| hold(it, vec![digest]));
+}
+
+const ACCOUNT: AccountId = AccountId::from_raw(5);
+
+fn add_token(site: &mut Site, number: u128, days: u32) {
+    let token = Credential {
+        id: CredentialId::from_raw(number),
+        account: ACCOUNT,
+        kind: CredentialKind::Token,
+        digest: format!("{number:064}"),
+        created_at: site.now(),
+        expires_at: Some(site.now().after(HOUR * 24 * days)),
+        namespace: None,
+        description: String::new(),
+        parent: None,
+        login: None,
+    };
+    site.apply(Op::EditAll { edits: vec![Edit::Access(AccessEdit::AddCredential(token).into())] });
+}
+
+#[test]
+fn a_lasting_token_is_told_before_its_end_until_it_has_a_successor() {
+    let mut site = Site::new(1);
+    let name = "user:ci".parse().expect("is valid");
+    let account = AccessEdit::AddAccount(Account { id: ACCOUNT, name, created_at: site.now() });
+    site.apply(Op::EditAll { edits: vec![Edit::Access(account.into())] });
+    for (number, days) in [(1, 1), (2, 90), (3, 90), (4, 365)] {
+        add_token(&mut site, number, days);
+    }
+    assert!(!site.run(60));
+    site.skip(HOUR * 24 * 82);
+    assert!(!site.run(60));
+    site.skip(HOUR * 24 * 2);
+    check(&mut site, "token-expiring cluster", |it| add_token(it, 5, 90));
+}
+
+#[test]
+fn a_namespace_may_declare_its_whole_quota_but_not_more() {
+    let (mut site, name) = (Site::new(1), "shop".parse::<Namespace>().expect("is valid"));
+    let quota = Quota { tasks: Some(200), ..Quota::default() };
+    let tenant =
+        NamespaceEdit::Create(NamespaceSpec { name: name.clone(), quota, ..Default::default() });
+    site.apply(Op::EditAll { edits: vec![Edit::Namespace(tenant.into())] });
+    let spec = |count| ServiceSpec { namespace: name.clone(), ..service("web", count, "good") };
+    let id = site.create(spec(200));
+    let found = |site: &mut Site| {
+        site.run(5);
+        let all = site.problems.iter().filter(|it| it.rule == AlertRule::NamespaceQuota);
+        String::from_iter(all.map(|it| it.summary.as_str()))
+    };
+    assert_eq!(found(&mut site), "");
+    site.edit(threshold(AlertRule::NamespaceQuota, 1));
+    assert_eq!(found(&mut site), "Namespace shop is running out of room for objects");
+    site.update(id, spec(201));
+    assert_eq!(found(&mut site), "Namespace shop exceeds its quota");
+}
+
 fn report(site: &mut Site, nodes: &[NodeId], facts: &MachineFacts) {
     for &id in nodes {
         let name = format!("n{}", id.raw());
@@ -210,6 +308,30 @@ fn each_resource_of_a_machine_gives_one_message() {
             MachineFacts { obstacles: obstacles(Obstacle::MissingPath("/srv".into())), ..none() },
             "cannot-restart cluster",
         ),
+    ] {
+        let mut site = Site::new(2);
+        report(&mut site, &NODES[..nodes], &facts);
+        check(&mut site, alert, |it| report(it, &NODES, &none()));
+    }
+}
+
+#[test]
+fn each_fault_of_a_machine_gives_one_message() {
+    let (text, none) = (str::to_owned, MachineFacts::default);
+    let broken = |fault| MachineFacts { faults: vec![fault], ..none() };
+    let share = Fault::Share { namespace: Namespace::default(), volume: text("a"), why: text("") };
+    let now = Site::new(1).now();
+    let kubeconfig = Some((sample::minute(0), now.after(HOUR * 24)));
+    let open_files = vec![(text("its daemon"), (100, 5))];
+    for (nodes, facts, alert) in [
+        (1, broken(Fault::ReadOnly(text("/ssd"))), "disk-fault n1"),
+        (1, broken(Fault::Disk { name: text("/ssd"), why: text("") }), "disk-fault n1"),
+        (2, broken(share), "share-fault cluster"),
+        (1, broken(Fault::Networks(text("no nftables"))), "network-fault n1"),
+        (2, broken(Fault::Paths { nodes: vec![], port: 1 }), "path-blocked cluster"),
+        (1, broken(Fault::Unheld(text("10.0.0.9"))), "address-unheld cluster"),
+        (1, MachineFacts { open_files, ..none() }, "kernel-limit n1"),
+        (1, MachineFacts { kubeconfig, ..none() }, "certificate n1"),
     ] {
         let mut site = Site::new(2);
         report(&mut site, &NODES[..nodes], &facts);

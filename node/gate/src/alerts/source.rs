@@ -1,6 +1,7 @@
-//! Problems that a view does not show: those of sites and fleets, which a crate above this one finds.
+//! What a view does not show: the problems of sites and fleets, which a crate above this one finds, and how long
+//! each problem has lasted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use swarm_alerts::Policy;
@@ -16,6 +17,8 @@ pub struct ProblemSource {
     find: Mutex<Option<Weak<FindProblems>>>,
     /// The firing alerts whose problem the leader no longer finds.
     recovering: Mutex<BTreeSet<AlertKey>>,
+    /// When this node first found each problem of its last evaluation.
+    onsets: Mutex<BTreeMap<AlertKey, Timestamp>>,
 }
 
 impl ProblemSource {
@@ -33,12 +36,20 @@ impl ProblemSource {
     }
 
     /// Takes the result of an evaluation.
-    pub fn note(&self, table: &Alerts, problems: &[AlertProblem]) {
+    pub fn note(&self, table: &Alerts, problems: &[AlertProblem], now: Timestamp) {
         let mut keys = BTreeSet::from_iter(table.firing().map(|it| it.problem.key()));
-        for problem in problems {
-            keys.remove(&problem.key());
+        let mut onsets = self.onsets.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = std::mem::take(&mut *onsets);
+        for key in problems.iter().map(AlertProblem::key) {
+            keys.remove(&key);
+            onsets.insert(key, earlier.get(&key).copied().unwrap_or(now));
         }
         *self.recovering.lock().unwrap_or_else(PoisonError::into_inner) = keys;
+    }
+
+    /// When this node first found `problem`; `None` if it has begun after the last evaluation.
+    pub fn since(&self, problem: &AlertProblem) -> Option<Timestamp> {
+        self.onsets.lock().unwrap_or_else(PoisonError::into_inner).get(&problem.key()).copied()
     }
 
     /// The problems whose alerts fire, and are neither recovering nor silenced. Only for the leader.
@@ -47,5 +58,22 @@ impl ProblemSource {
         let firing = table.firing().map(|it| &it.problem);
         let lasting = firing.filter(|it| !recovering.contains(&it.key()));
         lasting.filter(|it| Policy(table).silenced_until(it, now).is_none()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_keeps_its_onset_until_it_ends() {
+        let (source, problem) = (ProblemSource::default(), swarm_alerts::no_quorum("a", 3, &[]));
+        for (now, is_present, expect) in
+            [(1, true, Some(1)), (2, true, Some(1)), (3, false, None), (4, true, Some(4))]
+        {
+            let found = is_present.then(|| problem.clone());
+            source.note(&Alerts::default(), found.as_slice(), Timestamp::from_millis(now));
+            assert_eq!(source.since(&problem), expect.map(Timestamp::from_millis));
+        }
     }
 }

@@ -129,14 +129,19 @@ impl Pass {
             now,
         ));
         let mut all = entries(&view.alerts, problems, now);
+        for entry in all.iter_mut().filter(|it| it.state == AlertState::Pending) {
+            entry.since = source.map(|it| it.since(&entry.problem).unwrap_or(now));
+        }
         // This alert is not in the table.
         let delay = swarm_alerts::Policy(&view.alerts).rule(AlertRule::NoQuorum, None).delay;
         if let Some(entry) = all.iter_mut().find(|it| it.problem.rule == AlertRule::NoQuorum)
-            && consensus.leader_silent >= Some(delay)
+            && let Some(silent) = consensus.leader_silent
         {
-            entry.state = AlertState::Firing;
-            let silent = consensus.leader_silent.map_or(0, millis);
-            entry.since = Some(Timestamp::from_millis(now.as_millis().saturating_sub(silent)));
+            if silent >= delay {
+                entry.state = AlertState::Firing;
+            }
+            let began = now.as_millis().saturating_sub(millis(silent));
+            entry.since = Some(Timestamp::from_millis(began));
         }
         all
     }

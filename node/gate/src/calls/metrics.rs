@@ -1,12 +1,14 @@
 //! The resource use that a caller may see: that of the tasks in its view, and with a right that of the nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_access::Action;
 use swarm_access::resources::{GET, LIST, NODE_STATS, USAGE};
+use swarm_alerts::Policy;
 use swarm_control::node_names::NodeNames;
 use swarm_metrics::{Key, Labels};
+use swarm_model::alert::AlertProblem;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::units::Timestamp;
 
@@ -86,20 +88,15 @@ impl Pass {
         Ok(answer)
     }
 
-    /// The number of firing alerts by rule and severity, in the namespaces whose use the caller may see.
-    pub fn alert_counts(&self) -> BTreeMap<(&'static str, &'static str), usize> {
-        let (whole, selected, mut counts) =
-            (self.gate.backend.view(), self.selection().namespace(), BTreeMap::new());
-        for problem in whole.alerts.firing().map(|it| &it.problem) {
-            if (selected.is_none() || selected == problem.namespace)
-                && self.rights().allows(&Action::new(LIST, USAGE, problem.namespace.as_ref()))
-            {
-                *counts
-                    .entry((problem.rule.name(), problem.rule.severity().name()))
-                    .or_default() += 1;
-            }
-        }
-        counts
+    /// The firing alerts of the namespaces whose use the caller may see, each with whether it is silenced.
+    pub fn firing_alerts(&self) -> Vec<(AlertProblem, bool)> {
+        let (table, selected) = (self.alert_table(), self.selection().namespace());
+        let visible = table.firing().map(|it| &it.problem).filter(|it| {
+            (selected.is_none() || selected == it.namespace)
+                && self.rights().allows(&Action::new(LIST, USAGE, it.namespace.as_ref()))
+        });
+        let is_silenced = |it| Policy(&table).silenced_until(it, self.now()).is_some();
+        visible.map(|it| (it.clone(), is_silenced(it))).collect()
     }
 
     /// When the last backup succeeded, if the caller may see figures of the whole cluster.

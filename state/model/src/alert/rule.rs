@@ -114,6 +114,14 @@ rules! {
     SiteCritical    "site-critical"    Cluster Critical 60  None;
     SiteWarning     "site-warning"     Cluster Warning  60  None;
     FleetEmpty      "fleet-empty"      Cluster Warning  3600 None;
+    DiskFault       "disk-fault"       Machine Critical 60  None;
+    ShareFault      "share-fault"      Machines Critical 120 None;
+    NetworkFault    "network-fault"    Machine Warning  120 None;
+    PathBlocked     "path-blocked"     Machines Warning 120 None;
+    AddressUnheld   "address-unheld"   Machines Critical 120 None;
+    ImageLost       "image-lost"       Cluster Warning  300 None;
+    TokenExpiring   "token-expiring"   Cluster Warning  0   Some(7);
+    NamespaceQuota  "namespace-quota"  Cluster Warning  300 Some(90);
 }
 
 impl AlertRule {

@@ -8,15 +8,16 @@ use http::StatusCode;
 use serde::Serialize;
 use swarm_control::Outlook;
 use swarm_gate::backend::Consensus;
-use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::id::NodeId;
 use swarm_model::job::RunPhase;
 use swarm_model::node::{Reachability, Role};
-use swarm_model::task::Task;
+use swarm_model::service::Service;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use tokio::time::Instant;
 
 use crate::errors::ApiError;
+use crate::services;
 use crate::serving::answer;
 use crate::serving::call::Call;
 use crate::serving::consistency::Read;
@@ -25,7 +26,6 @@ use crate::state::Api;
 use crate::types::{
     ClusterStatus, FullDisk, Info, QuarantinedNode, ReplicaStatus, ShortService, TimingStatus,
 };
-use crate::{services, tasks};
 #[cfg(test)]
 use swarm_gate::remote::finding::PeerClock;
 
@@ -130,8 +130,8 @@ pub(crate) async fn status(
     let quorum = !read.stale || (params.text("stale").is_some() && api.barrier().await.is_ok());
     let lag = if quorum { api.backend.lag().await } else { BTreeMap::new() };
     let consensus = Consensus { leader: read.leader(&consensus), ..consensus };
-    let risks = Box::pin(crate::monitoring::risks::all(&api, &read.view)).await;
     let status = gather_status(&api, &read.view, &consensus, quorum, &lag);
+    let risks = Box::pin(crate::monitoring::risks::all(&api, &read.view, &status.problems)).await;
     Ok(read.answer(&ClusterStatus { risks, ..status }))
 }
 
@@ -216,48 +216,23 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
             namespace,
             running: counts.running_tasks,
             desired: counts.desired_tasks,
-            reason: reason(view, service.id, now),
+            reason: reason(view, service, now),
         })
     });
     short.collect()
 }
 
-/// Why tasks of `service` do not run. Returns the first of these reasons that applies:
-///
-/// 1. A task has ended, and the restart policy does not replace it although it should be running.
-/// 2. All tasks have completed.
-/// 3. The node with a task's volume data is down.
-/// 4. A task has an error. The newest error is used, and active tasks take precedence.
-/// 5. A task is waiting.
-/// 6. The tasks are still starting.
-fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
-    let tasks = || view.tasks_of(service).map(AsRef::as_ref);
-    let (mut given_up, mut waits, mut done, mut open) = (None, None, 0, 0);
-    for task in tasks() {
-        match swarm_control::outlook(view, task, now) {
-            Outlook::GivenUp { reason } => given_up = Some((task, reason)),
-            Outlook::Waits { reason, .. } => waits = Some(reason),
-            Outlook::Done => done += 1,
-            Outlook::Open => open += 1,
-        }
+/// Why tasks of `service` do not run: the cause of its problem, or else what it waits for.
+fn reason(view: &View, service: &Service, now: Timestamp) -> String {
+    if let Some(problem) = swarm_alerts::shortage(view, service, now) {
+        return problem.cause;
     }
-    if let Some((task, reason)) = given_up {
-        return [tasks::end(task), reason]
-            .into_iter()
-            .filter(|it| !it.is_empty())
-            .collect::<Vec<_>>()
-            .join("; ");
-    }
-    if done > 0 && open == 0 && waits.is_none() {
+    let tasks = || view.tasks_of(service.id);
+    let done = tasks().filter(|it| swarm_control::outlook(view, it, now) == Outlook::Done).count();
+    let mut waiting = tasks().filter(|it| it.is_active() && !it.status.runs()).peekable();
+    if done > 0 && waiting.peek().is_none() {
         return format!("{done} tasks completed successfully and are not started again");
     }
-    if let Some(why) = tasks().find_map(|task: &Task| swarm_control::why_stranded(view, task, now))
-    {
-        return why;
-    }
-    let newest = tasks()
-        .filter(|task: &&Task| !task.status.error.is_empty())
-        .max_by_key(|task| (task.is_active(), task.status.since, task.id));
-    let error = newest.map(|task| task.status.error.clone());
-    error.or(waits).unwrap_or_else(|| "starting".to_owned())
+    let awaited = waiting.map(|it| &it.status.error).find(|it| !it.is_empty());
+    awaited.map_or("starting", String::as_str).to_owned()
 }

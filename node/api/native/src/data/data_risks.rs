@@ -1,8 +1,7 @@
-//! Finds the data that have no backup, the failovers that cannot happen, and the writes that have left a service.
+//! Finds the data that have no backup, those on a node that is down, and the writes that have left a service.
 
 use std::collections::BTreeSet;
 
-use swarm_alerts::cluster::failover_obstacle;
 use swarm_control::backups::standing;
 use swarm_data::copies::Copies;
 use swarm_data::data_set::DataSet;
@@ -66,18 +65,17 @@ fn stranded(view: &View, id: ObjectId, node: NodeId) -> Option<String> {
     let title = holders::title(view, id);
     view.nodes.get(&node).and(holders::namespace(view, id))?;
     let (set, place) = (DataSet::of(view, id, node), host(view, node));
-    if is_lost(view, node)
+    let can_return = is_lost(view, node)
         && set.is_protected()
         && set.volumes.first() == Some(&id)
-        && !is_in_transfer(view, id)
-    {
-        return Some(format!(
+        && !is_in_transfer(view, id);
+    can_return.then(|| {
+        format!(
             "{title} is on {place}, which is down: start that node, or turn it off and return to the \
-                 last backup with `{}`",
+             last backup with `{}`",
             set.restore_command()
-        ));
-    }
-    failover_obstacle(view, id, node)
+        )
+    })
 }
 
 fn without_backup(view: &View) -> Vec<Risk> {

@@ -1,12 +1,13 @@
 //! The replicated objects as series: those of kube-state-metrics, and those of services and alerts.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_control::counts;
 use swarm_control::node_names::NodeNames;
 use swarm_gate::Pass;
 use swarm_metrics::{Exposition, Labels};
+use swarm_model::alert::{AlertProblem, AlertRule};
 use swarm_model::job::RunPhase;
 use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::ordering::OrderBy as _;
@@ -43,10 +44,7 @@ pub(super) fn expose(pass: &Pass) -> Exposition {
         writer.service(&workload, &tasks);
         tasks.chunk_by(|one, next| one.slot == next.slot).for_each(|it| writer.slot(&workload, it));
     }
-    for ((rule, severity), count) in pass.alert_counts() {
-        let labels = Labels::default().with("rule", rule).with("severity", severity);
-        writer.out.add("swarm_alerts_firing", "Alerts that are not resolved yet.", &labels, count);
-    }
+    writer.alerts(&pass.firing_alerts());
     if let Some(at) = pass.last_backup() {
         let name = "swarm_backup_last_timestamp_seconds";
         writer.out.add(
@@ -62,6 +60,28 @@ pub(super) fn expose(pass: &Pass) -> Exposition {
 impl<'a> Writer<'a> {
     fn flag(&mut self, name: &str, help: &str, labels: &Labels, value: bool) {
         self.out.add(name, help, labels, u8::from(value));
+    }
+
+    /// Each alert comes with whether it is silenced.
+    fn alerts(&mut self, firing: &[(AlertProblem, bool)]) {
+        let (mut by_rule, mut by_object) = (BTreeMap::<_, u32>::new(), BTreeMap::<_, u32>::new());
+        for (problem, is_silenced) in firing {
+            *by_rule.entry(problem.rule).or_default() += 1;
+            let namespace = problem.namespace.as_ref().map_or("", |it| it.as_str());
+            let object = (problem.rule, namespace, problem.name.as_str());
+            *by_object.entry(object).or_default() += u32::from(!is_silenced);
+        }
+        let labels = |rule: AlertRule| {
+            Labels::default().with("rule", rule.name()).with("severity", rule.severity().name())
+        };
+        for (rule, count) in by_rule {
+            let help = "Alerts that are not resolved yet.";
+            self.out.add("swarm_alerts_firing", help, &labels(rule), count);
+        }
+        for ((rule, namespace, name), count) in by_object {
+            let labels = labels(rule).with("namespace", namespace).with("object", name);
+            self.out.add("swarm_object_alerts", "Those that are not silenced.", &labels, count);
+        }
     }
 
     fn is_new(&mut self, kind: &'static str, workload: &Workload<'a>, name: &str) -> bool {

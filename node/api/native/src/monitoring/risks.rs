@@ -6,7 +6,7 @@ use swarm_control::node_names::NodeNames;
 use swarm_control::{loss_remedy, task_name};
 use swarm_data::lost_data;
 use swarm_distribution::familiar;
-use swarm_gate::autolock::status::AutolockStatus;
+use swarm_model::alert::{AlertProblem, AlertRule};
 use swarm_model::companion;
 use swarm_model::image_copies::loaded_images;
 use swarm_model::node::{Reachability, Role};
@@ -16,11 +16,11 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 
 use crate::state::Api;
-use crate::types::{Risk, RiskKind};
+use crate::types::{AlertEntry, Risk, RiskKind};
 use crate::warnings::data::at_risk;
 
 /// All risks, the losses first.
-pub(crate) async fn all(api: &Api, view: &View) -> Vec<Risk> {
+pub(crate) async fn all(api: &Api, view: &View, problems: &[AlertEntry]) -> Vec<Risk> {
     let mut risks = [lost(view), images(view), unkept(api, view).await].concat();
     for message in crate::warnings::firewall::of_cluster(api, view).await {
         risks.push(Risk {
@@ -30,9 +30,7 @@ pub(crate) async fn all(api: &Api, view: &View) -> Vec<Risk> {
         });
     }
     risks.extend(single_voter(view));
-    if view.autolock.is_some() {
-        risks.extend(stays_locked(&api.backend.autolock()));
-    }
+    risks.extend(problems.iter().filter_map(|it| of_problem(&it.problem)));
     risks.extend(crate::data::data_risks::all(view));
     risks.order_by_key(|risk| !risk.kind.is_loss());
     risks
@@ -49,12 +47,19 @@ fn single_voter(view: &View) -> Option<Risk> {
     })
 }
 
-fn stays_locked(status: &AutolockStatus) -> Option<Risk> {
-    Some(Risk {
-        kind: RiskKind::StaysLocked,
-        subject: "autolock".to_owned(),
-        message: format!("{}: see `swarm autolock`", status.broken_promise()?),
-    })
+/// The broken promises that version 0.12 has shown as risks.
+fn of_problem(problem: &AlertProblem) -> Option<Risk> {
+    let AlertProblem { rule, name, cause, caused_by, .. } = problem;
+    let (kind, subject, message) = if *rule == AlertRule::ImageLost {
+        (RiskKind::LostImage, familiar(name), format!("image {} is {cause}", familiar(name)))
+    } else if *rule == AlertRule::StaysLocked {
+        (RiskKind::StaysLocked, "autolock".to_owned(), format!("{cause}: see `swarm autolock`"))
+    } else if *rule == AlertRule::NoFailover && caused_by.is_none() {
+        (RiskKind::UnkeptData, name.clone(), cause.clone())
+    } else {
+        return None;
+    };
+    Some(Risk { kind, subject, message })
 }
 
 fn lost(view: &View) -> Vec<Risk> {
@@ -77,22 +82,15 @@ fn images(view: &View) -> Vec<Risk> {
         let holders = image.holders.iter().filter_map(|id| view.nodes.get(id));
         let up: Vec<_> =
             holders.filter(|it| it.status.reachability != Reachability::Down).collect();
-        let (kind, place, remedy) = match (&up[..], image.holders.first()) {
-            ([], None) => (RiskKind::LostImage, "on no node".to_owned(), "load it again"),
-            ([], Some(_down)) => {
-                let place = "only on nodes that are down".to_owned();
-                (RiskKind::LostImage, place, "start one of them, or load it again")
-            }
-            // A cluster of one node has everything on one node.
-            ([only], _) if view.nodes.len() > 1 => {
-                let remedy = "if no other node can copy it, keep an archive of `swarm image save`";
-                (RiskKind::SingleImage, format!("only on {}", names.get(only.id)), remedy)
-            }
-            _ => return None,
-        };
+        // A cluster of one node has everything on one node.
+        let (&[only], 2..) = (&up[..], view.nodes.len()) else { return None };
         let subject = familiar(image.name);
-        let message = format!("image {subject} is in no registry, and {place}: {remedy}");
-        Some(Risk { kind, subject, message })
+        let message = format!(
+            "image {subject} is in no registry, and only on {}: if no other node can copy it, keep an archive of \
+             `swarm image save`",
+            names.get(only.id)
+        );
+        Some(Risk { kind: RiskKind::SingleImage, subject, message })
     });
     at_risk.collect()
 }

@@ -68,8 +68,7 @@ pub(super) async fn warnings(
 
 /// The warnings about the traffic of networks, if a service publishes a port in one.
 pub(crate) async fn of_cluster(api: &Api, view: &View) -> Vec<String> {
-    let mut templates = view.services.values().filter(|it| !it.removing).map(|it| &it.template);
-    if !templates.any(|it| !it.ports.is_empty() && !it.runtime.program().networks.is_empty()) {
+    if !swarm_alerts::cluster::publishes_in_networks(view) {
         return Vec::new();
     }
     ask(&Inquiry::new(api), view, &Traffic::Networks, |node| !node.is_metered()).await

@@ -311,7 +311,7 @@ async fn all_answers_say_that_a_task_is_not_restarted() {
     assert_eq!(listed("shutdown").await, ["GivenUp"]);
     assert_eq!(listed("running").await, [""; 0]);
     let short = &it.client.get("/v1/status").await.body["ServicesShort"][0];
-    assert_eq!(short["Reason"], reason);
+    assert!(short["Reason"].as_str().unwrap().ends_with(reason), "{short}");
     let explained = it.client.get("/v1/services/once/explain").await.body;
     assert_eq!(explained["Waiting"][0]["Reason"], reason);
 }

@@ -1,0 +1,221 @@
+//! The facts about a machine that cost too much for each measurement. None of the checks writes a file.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use swarm_alerts::{Fault, MachineFacts, Obstacle, Policy};
+use swarm_control::node_names::NodeNames;
+use swarm_gate::backend::Traffic;
+use swarm_gate::kubeconfig::IssuedKubeconfig;
+use swarm_gate::remote::checkup_messages::Question;
+use swarm_metrics::machine::open_files;
+use swarm_model::alert::AlertRule;
+use swarm_model::id::NodeId;
+use swarm_model::namespace::Namespace;
+use swarm_model::node::Reachability;
+use swarm_model::node_settings::Devices;
+use swarm_model::resources::DEVICE_PREFIX;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::view::View;
+use swarm_net::transport;
+use swarm_network::control::{PeerStatus, Request};
+use swarm_network::floating::Standing;
+use tokio::time::timeout;
+
+use crate::config::NodeConfig;
+use crate::core::Core;
+use crate::doctor::{self, Inputs};
+use crate::worker::Worker;
+use crate::{network, remote};
+
+/// The rules that a checkup has facts for.
+pub(super) const RULES: [AlertRule; 7] = [
+    AlertRule::Doctor,
+    AlertRule::Certificate,
+    AlertRule::KernelLimit,
+    AlertRule::CannotRestart,
+    AlertRule::NetworkFault,
+    AlertRule::PathBlocked,
+    AlertRule::AddressUnheld,
+];
+/// How long the leader waits for another node.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+/// A service, and how many devices of a class its running task has reserved.
+type Reservation = (Namespace, String, String, u64);
+
+/// `tasks` are the active ones of this node.
+pub(super) async fn run(
+    worker: &Arc<Worker>,
+    view: &Arc<View>,
+    tasks: &[(&Service, &Task)],
+) -> MachineFacts {
+    let is_on = |rule| Policy(&view.alerts).rule(rule, None).enabled;
+    let (mut processes, mut reserved) = (vec![("its daemon".into(), std::process::id())], vec![]);
+    for (Service { spec, .. }, task) in tasks.iter().filter(|(_, task)| task.status.runs()) {
+        let user = format!("service {}/{}", spec.namespace, spec.name);
+        processes.extend(task.status.pid.map(|pid| (user, pid)));
+        for (kind, count) in &task.template.resources.reservations.generic {
+            let Some(class) = kind.strip_prefix(DEVICE_PREFIX) else { continue };
+            reserved.push((spec.namespace.clone(), spec.name.to_string(), class.into(), *count));
+        }
+    }
+    processes.retain(|_| is_on(AlertRule::KernelLimit));
+
+    let (dir, cluster) = (worker.data_dir.clone(), worker.cluster_id);
+    let read = move || {
+        let offered = NodeConfig::load(&dir).map(|it| it.offers.devices).unwrap_or_default();
+        let files = processes.into_iter().filter_map(|(user, pid)| Some((user, open_files(pid)?)));
+        MachineFacts {
+            open_files: files.collect(),
+            kubeconfig: IssuedKubeconfig::read(&dir, cluster)
+                .and_then(|it| it.issued_at.zip(it.expires_at)),
+            obstacles: missing_devices(&offered, reserved),
+            ..MachineFacts::default()
+        }
+    };
+    let mut facts = worker.work.run(read).await;
+
+    if is_on(AlertRule::Doctor) {
+        facts.failed_check = failed_check(worker).await;
+    }
+    if network::is_wanted(worker, view)
+        && (is_on(AlertRule::NetworkFault) || is_on(AlertRule::PathBlocked))
+    {
+        facts.faults = of_networks(worker, view).await;
+    }
+    let leads = worker.leadership.borrow().is_some();
+    if leads && !view.floating().is_empty() && is_on(AlertRule::AddressUnheld) {
+        facts.faults.extend(unheld_address(worker, view).await);
+    }
+    facts
+}
+
+/// The services for which too few of the offered devices are left.
+fn missing_devices(
+    offered: &Devices,
+    reserved: Vec<Reservation>,
+) -> Vec<(Namespace, String, Obstacle)> {
+    let mut needed = BTreeMap::<String, u64>::new();
+    let short = reserved.into_iter().filter_map(|(namespace, service, class, count)| {
+        let (there, gone): (Vec<_>, Vec<_>) =
+            offered.get(&class)?.iter().partition(|it| Path::new(it).exists());
+        let needed = needed.entry(class).or_default();
+        *needed += count;
+        let path = gone.first().filter(|_| *needed > there.len() as u64)?;
+        Some((namespace, service, Obstacle::MissingPath((*path).clone())))
+    });
+    short.collect()
+}
+
+async fn failed_check(core: &Core) -> Option<[String; 3]> {
+    let inputs = Inputs {
+        data_dir: core.data_dir.clone(),
+        listen: core.addr(),
+        is_running: true,
+        lacks_quorum: false,
+        reaches_majority: true,
+        now: core.clock.now(),
+        peers: Vec::new(),
+        impersonated: core.members.impersonated(),
+        rival: crate::recovery::epoch::rival(core),
+    };
+    let issued_at = core.identity.borrow().issued_at();
+    let found = core.work.run(move || doctor::first_failure(&inputs, issued_at)).await?;
+    Some([found.check, found.found, found.fix])
+}
+
+async fn of_networks(core: &Core, view: &View) -> Vec<Fault> {
+    let status = match network::examine(core, Request::Status).await {
+        Ok(status) => status,
+        Err(why) => return vec![Fault::Networks(why)],
+    };
+    // Many hosts have IPv6 without using it, and a port that is taken has its own rule.
+    let failing = status.problems.iter().filter(|it| !it.starts_with("publish port"));
+    let mut all = Vec::from_iter(failing.map(|it| Fault::Networks(format!("cannot {it}"))));
+    if swarm_alerts::cluster::publishes_in_networks(view) {
+        let closed = network::firewalls::obstacles(core, core.id, Traffic::Networks).await;
+        // A long remedy would be cut off.
+        let effects = closed.iter().filter_map(|it| it.split(": ").next());
+        all.extend(effects.map(|it| Fault::Networks(it.to_owned())));
+    }
+
+    let blocked = |peers: &BTreeMap<NodeId, PeerStatus>| {
+        let is_direct = |id| matches!(core.transport.path(id), Some(transport::Path::Direct(_)));
+        let blocked = peers.iter().filter(|(id, it)| is_blocked(view, **id, it, is_direct(**id)));
+        Vec::from_iter(blocked.map(|(id, _)| NodeNames::of(view).get(*id).to_string()))
+    };
+    // An idle path shows its state of long ago.
+    if !blocked(&status.peers).is_empty() {
+        let nodes = blocked(&network::paths(core).await.unwrap_or_default());
+        all.extend((!nodes.is_empty()).then_some(Fault::Paths { nodes, port: status.port }));
+    }
+    all
+}
+
+/// Whether only the network can explain the path to the node `id`. A detour is normal if the mesh needs one too.
+fn is_blocked(view: &View, id: NodeId, path: &PeerStatus, has_direct_mesh: bool) -> bool {
+    let mut reported = view.alerts.reports.get(&id).into_iter().flatten();
+    (path.is_silent || path.is_relayed && has_direct_mesh)
+        && !path.is_metered
+        && view.nodes.get(&id).is_some_and(|it| it.status.reachability == Reachability::Ready)
+        && reported.all(|it| it.rule != AlertRule::NetworkFault)
+}
+
+/// The first floating address without a holder; `None` also if a node that is up does not answer.
+async fn unheld_address(worker: &Arc<Worker>, view: &View) -> Option<Fault> {
+    let asked = view.nodes.values().filter(|it| {
+        it.status.reachability != Reachability::Down && !it.is_witness() && !it.is_metered()
+    });
+    let ask =
+        |id| timeout(PATIENCE, Box::pin(remote::checkup::ask(worker, id, Question::Addresses)));
+    let ids = Vec::from_iter(asked.map(|it| it.id));
+    let mut unheld = Vec::from_iter(view.floating().iter().flat_map(|it| it.addresses()));
+    for answer in join_all(ids.into_iter().map(ask)).await {
+        let standings = answer.ok()?.ok()?.addresses;
+        unheld.retain(|it| !matches!(standings.get(it), Some(Standing::Held(_))));
+    }
+    unheld.first().map(|it| Fault::Unheld(it.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::fuzz::sample;
+    use swarm_model::node::Role;
+
+    use super::*;
+
+    #[test]
+    fn a_device_is_missed_only_if_too_few_are_left() {
+        let offered = Devices::from([("usb".into(), vec!["/dev/null".into(), "/dev/gone".into()])]);
+        let user = |name: &str| (Namespace::default(), name.to_owned(), "usb".to_owned(), 1);
+        assert_eq!(missing_devices(&offered, vec![user("a")]), []);
+        assert_eq!(
+            missing_devices(&offered, vec![user("a"), user("b")]),
+            [(Namespace::default(), "b".to_owned(), Obstacle::MissingPath("/dev/gone".into()))]
+        );
+    }
+
+    #[test]
+    fn a_path_is_blocked_only_if_nothing_else_explains_it() {
+        let silent = PeerStatus { is_silent: true, ..PeerStatus::default() };
+        let relayed = PeerStatus { is_relayed: true, ..PeerStatus::default() };
+        for (path, has_direct_mesh, reachability, expect) in [
+            (PeerStatus::default(), true, Reachability::Ready, false),
+            (silent, false, Reachability::Ready, true),
+            (silent, false, Reachability::Down, false),
+            (relayed, true, Reachability::Ready, true),
+            (relayed, false, Reachability::Ready, false),
+        ] {
+            let (id, mut view) = (NodeId::from_raw(1), View::default());
+            let mut node = sample::node(id, Role::Worker);
+            node.status.reachability = reachability;
+            view.nodes.insert(id, node.into());
+            assert_eq!(is_blocked(&view, id, &path, has_direct_mesh), expect, "{path:?}");
+        }
+    }
+}
