@@ -25,7 +25,12 @@ async fn nothing_is_left(site: &Site) -> Result<()> {
 
 /// Starts a build that never ends, and waits until its program runs.
 async fn endless(site: &Site) -> Result<Child> {
-    let mut child = site.command("FROM base:1\nRUN echo begun; sleep 86400", &[])?.start()?;
+    begun(site, "FROM base:1\nRUN echo begun; sleep 86400", &[]).await
+}
+
+/// Starts a build, and waits until its second instruction prints `begun`.
+async fn begun(site: &Site, text: &str, options: &[&str]) -> Result<Child> {
+    let mut child = site.command(text, options)?.start()?;
     let mut lines = BufReader::new(child.stderr.as_mut().context("no stderr")?).lines();
     while timeout(LONG, lines.next_line()).await??.context("the build ended")? != "[2] | begun" {}
     ensure!(
@@ -49,10 +54,37 @@ async fn an_interrupted_build_leaves_nothing() -> Result<()> {
     let client = endless(&site).await?;
     cluster.node(0).kill()?;
     assert_eq!(timeout(LONG, client.wait_with_output()).await??.status.code(), Some(5));
+    wait_until("the step ends with its daemon", LONG, async || {
+        let all = processes::of_node(&site.dir.join("builds")).ok()?;
+        all.iter().all(processes::Process::is_zygote).then_some(())
+    })
+    .await?;
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
     nothing_is_left(&site).await?;
     site.progress("FROM base:1\nRUN >/works", &[]).await.map(drop)
+}
+
+#[test(needs(CONTAINERS))]
+async fn a_secret_in_a_variable_is_not_written_to_the_disk() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let (site, file) = (Site::of(&cluster).await?, cluster.scratch().join("key"));
+    let secret = format!("id=key,src={}", file.display());
+    let options = ["--secret", secret.as_str()];
+    let step = "FROM base:1\nRUN --mount=type=secret,id=key,env=KEY [ ${#KEY} = 9 ] &&";
+    fs::write(&file, "swordfish")?;
+
+    let mut build = begun(&site, &format!("{step} echo begun && sleep 86400"), &options).await?;
+    let run = fs::read_dir(site.dir.join("builds/tasks"))?.flatten().find(|it| it.path().is_dir());
+    let record = fs::read_to_string(run.context("no step runs")?.path().join("launch"))?;
+    ensure!(!record.contains("swordfish"), "{record}");
+    build.kill().await?;
+
+    site.progress(&format!("{step} >/made\nRUN [ -e /made -a ! -e /.swarm ]"), &options).await?;
+    fs::write(&file, "sword\0fish")?;
+    let refused = site.build(&format!("{step} true"), &options).await?;
+    ensure!(refused.code != 0 && refused.stderr.contains("NUL byte"), "{refused:?}");
+    Ok(())
 }
 
 #[test(needs(CONTAINERS))]

@@ -58,6 +58,7 @@ impl Builder {
         let config = |dir: &Path| ProcessConfig::new(dir, logs.clone(), clock.clone());
         let runtime = ProcessRuntime::new(ProcessConfig {
             data_plane: config(data_dir).data_plane,
+            ends_with_daemon: true,
             ..config(&dir)
         });
         let shared = Shared {

@@ -10,6 +10,7 @@ use std::thread;
 
 use swarm_images::Digest;
 use swarm_images::files::unpack;
+use swarm_model::inputs::VALUES;
 use swarm_model::units::Bytes;
 use swarm_runtime::{Content, Mount, Propagation, Source};
 
@@ -28,8 +29,6 @@ const CONTENT: &str = "content";
 /// The mounts of one container. The mounted files exist until this value is dropped.
 pub(super) struct Mounts<'a> {
     pub(super) mounts: Vec<Mount>,
-    /// The secrets that are passed as environment variables.
-    pub(super) env: Vec<(String, String)>,
     copies: Vec<Scratch>,
     _caches: CacheGuard<'a>,
 }
@@ -42,6 +41,14 @@ fn name(cache: &Cache) -> String {
 
 fn bind(path: PathBuf, subpath: Option<PathBuf>, is_writable: bool) -> Source {
     Source::Bind { path, subpath, read_only: !is_writable, propagation: Propagation::Private }
+}
+
+/// A variable in the format of the file [`VALUES`].
+fn value_entry(name: &str, value: &[u8]) -> Result<Vec<u8>, String> {
+    if name.contains('\0') || value.contains(&0) {
+        return Err(format!("the secret for {name} has a NUL byte: mount it as a file"));
+    }
+    Ok([name.as_bytes(), b"\0", value, b"\0"].concat())
 }
 
 impl Executor<'_> {
@@ -61,8 +68,8 @@ impl Executor<'_> {
             }
         }
         let _caches = self.shared.caches.acquire(wanted, &self.caller.cancel)?;
-        let mut all = Mounts { mounts: Vec::new(), env: Vec::new(), copies: Vec::new(), _caches };
-        let mut inputs = inputs.iter();
+        let mut all = Mounts { mounts: Vec::new(), copies: Vec::new(), _caches };
+        let (mut inputs, mut values) = (inputs.iter(), Vec::new());
         for mount in &run.mounts {
             let source = match &mount.kind {
                 MountKind::Bind { part, is_writable } => {
@@ -90,13 +97,20 @@ impl Executor<'_> {
                 }
                 MountKind::Secret { id, variable, is_required, access } => {
                     let Some(Secret(content)) = self.secret(id, *is_required)? else { continue };
-                    let text = || String::from_utf8_lossy(content).into_owned();
-                    all.env.extend(variable.clone().map(|name| (name, text())));
+                    if let Some(name) = variable {
+                        values.extend(value_entry(name, content)?);
+                    }
                     let Access { mode, uid, gid } = *access;
                     Source::File { content: Content(content.clone().into()), uid, gid, mode }
                 }
             };
             all.mounts.extend(mount.target.clone().map(|target| Mount { target, source }));
+        }
+        if !values.is_empty() {
+            // The runtime stores a step's variables on the disk, but keeps mounted files in memory.
+            let content = Content(values.into());
+            let source = Source::File { content, uid: 0, gid: 0, mode: 0o400 };
+            all.mounts.push(Mount { target: VALUES.to_owned(), source });
         }
         Ok(all)
     }

@@ -99,7 +99,7 @@ impl Executor<'_> {
             container.network = Network::None;
         }
         let mut launch = Launch::new(TaskId::from_raw(rand::random()), &run.command);
-        for (name, value) in mounts.env.iter().chain(&run.env).chain(self.proxies) {
+        for (name, value) in run.env.iter().chain(self.proxies) {
             if launch.env.iter().all(|(known, _)| known != name) {
                 launch.env.push((name.clone(), value.clone()));
             }

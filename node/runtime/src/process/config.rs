@@ -37,6 +37,8 @@ pub struct ProcessConfig {
     pub mount_points: PathBuf,
     /// The directory of the data plane for the networks of containers.
     pub data_plane: PathBuf,
+    /// Whether containers are killed when this process exits. Only for containers with a single program.
+    pub ends_with_daemon: bool,
     /// The clock that gives the end time of a task whose supervisor has not recorded an exit. For all other tasks,
     /// the supervisor records the end time.
     pub clock: Arc<dyn Clock>,
@@ -63,6 +65,7 @@ impl ProcessConfig {
             secrets: memory(),
             mount_points: data_dir.join("mount-points"),
             data_plane: data_dir.join(DATA_PLANE),
+            ends_with_daemon: false,
             clock,
         }
     }

@@ -81,6 +81,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
         secrets: None,
         interface: inner.interface(launch),
         files_version: launch.files_version.clone(),
+        owner: inner.owner(),
     };
     let former = inner.config.former_root.as_ref().map(|root| root.join(launch.task.to_string()));
     let link = |()| former.map_or(Ok(()), |former| scratch::link_volumes(&former, dir.path()));

@@ -5,12 +5,12 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open};
 use swarm_model::id::TaskId;
 use tokio::sync::Semaphore;
 
 use super::config::ProcessConfig;
-use super::processes;
+use super::processes::{self, ProcessRef};
 use super::recent_sockets::RecentSockets;
 use super::record::RunDir;
 use super::zygote::Zygote;
@@ -51,6 +51,11 @@ impl Inner {
     pub(super) fn interface(&self, launch: &Launch) -> Option<Interface> {
         let Interface { addresses, data_plane: _ } = launch.interface.clone()?;
         Some(Interface { addresses, data_plane: self.config.data_plane.clone() })
+    }
+
+    /// This process, if the containers end with it.
+    pub(super) fn owner(&self) -> Option<ProcessRef> {
+        self.config.ends_with_daemon.then(getpid).and_then(ProcessRef::of)
     }
 
     pub(super) fn cgroups(&self) -> &Cgroups {

@@ -83,6 +83,9 @@ pub(super) struct LaunchRecord {
     /// published port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) ports: Vec<Port>,
+    /// The process whose exit kills the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) owner: Option<ProcessRef>,
 }
 
 impl LaunchRecord {

@@ -79,6 +79,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         interface: inner.interface(launch),
         files_version: launch.files_version.clone(),
         ports,
+        owner: None,
     };
     write(inner, &dir, &files, launch, &record).inspect_err(|_failed| {
         Volatile::of(&inner.config, launch.task).remove().ok();

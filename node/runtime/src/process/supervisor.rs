@@ -13,6 +13,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::mpsc::Receiver;
 
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::retry_on_intr;
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::Pid;
 use swarm_model::runtime::Namespace;
@@ -28,8 +30,8 @@ use super::record::{End, RunDir, Stage};
 use super::report::{NotStarted, Report, StartError, Step};
 use super::shutdown::Shutdown;
 use super::supervised_task::{
-    DRAIN, Origin, SupervisedTask, TERMINAL_SIZE, detach, exit, protect, record_start, tell,
-    wall_clock,
+    DRAIN, Origin, SupervisedTask, TERMINAL_SIZE, detach, exit, kill_from_outside, protect,
+    record_start, tell, wall_clock,
 };
 use super::terminal::{self, Terminal};
 use super::{pump, spawn, staged};
@@ -115,6 +117,7 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
         .as_ref()
         .map_or(Ok(()), |_inside| Init::let_go())
         .and_then(|()| record_start(dir, program, now, Stage::Program))
+        .and_then(|()| watch_owner(dir, &launch))
         .and_then(|()| pump::start(stdout, stderr, log, console));
     match recorded {
         Ok(output) => Ok(Running { program, at: now, launch, init, exit_file, output }),
@@ -125,6 +128,19 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
             Err(Step::Record.failed(&error))
         }
     }
+}
+
+/// Starts a thread that kills the task when its owner exits, if the task has an owner.
+fn watch_owner(dir: &RunDir, launch: &LaunchRecord) -> io::Result<()> {
+    let Some(owner) = launch.owner else { return Ok(()) };
+    let (dir, group) = (dir.clone(), launch.group.clone());
+    let watch = move || {
+        if let Some(owner) = owner.open() {
+            retry_on_intr(|| poll(&mut [PollFd::new(&owner, PollFlags::IN)], None)).ok();
+        }
+        kill_from_outside(&dir, &group);
+    };
+    std::thread::Builder::new().name("owner".into()).spawn(watch).map(drop)
 }
 
 /// Creates the pipes for the program's standard output and standard error. Returns their read ends, and spawn
