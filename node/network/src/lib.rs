@@ -42,8 +42,8 @@ pub use frames::{Cipher, Credentials, Start, Ticket};
 pub use listen::listen_inside;
 pub use occupant::{Publisher, occupant};
 pub use plane::{
-    ARGUMENT, StandIn, interface, is_running, parse_mac, readdress, remove_leftovers, run_if_asked,
-    set_mac,
+    ARGUMENT, StandIn, has_addresses, interface, is_running, parse_mac, readdress,
+    remove_leftovers, run_if_asked, set_mac,
 };
 pub use start::{Started, start};
 pub use topology::hostname;

@@ -39,7 +39,7 @@ pub(crate) fn pause_before_connect() {
     std::thread::sleep(Duration::from_millis(20));
 }
 
-/// Waits before the next search of the conntrack table, or the next attempt to take the lock.
+/// Waits before the next search of the conntrack table, attempt to take the lock, or check for containers.
 #[expect(clippy::disallowed_methods, reason = "the calling thread has nothing else to do")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);

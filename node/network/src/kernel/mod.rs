@@ -47,6 +47,6 @@ pub(crate) use ports::{Reservation, holder, listeners, owner};
 pub(crate) use route::{PolicyRoute, Route};
 pub(crate) use ruleset::{Contents, tables};
 pub(crate) use settings::{IPV4 as SETTINGS, disable_ipv6, set};
-pub(crate) use signals::ignore_termination_signals;
+pub(crate) use signals::{await_sigterm, block_sigterm, ignore_termination_signals};
 pub(crate) use tun::{HEADER as TUN_HEADER, Tap, Tun};
 pub(crate) use watch::Watch;

@@ -90,9 +90,7 @@ pub fn readdress(
     let namespace = Namespace::named(namespace)?;
     let (mut outside, device) = (within(&namespace, Links::here)?, task_device(task));
     let Some(index) = outside.index(&device) else { return Ok(()) };
-    // The routes to the container are added last, so the existing routes show which addresses are fully set up.
-    let routes = outside.routes()?.into_iter().filter(|route| route.interface == index);
-    let before: BTreeSet<Ipv4Addr> = routes.map(|route| route.to.first()).collect();
+    let before = routed(&mut outside, index)?;
     let after: BTreeSet<Ipv4Addr> = addresses.values().copied().collect();
     let with_ipv6 = ipv6.map(|it| in_networks(&it.networks, addresses, subnets));
     let (prefix, with_ipv6) = (ipv6.map(|it| it.prefix), with_ipv6.unwrap_or_default());
@@ -141,6 +139,26 @@ pub fn readdress(
     }
     let link = Link { inside: (&container, INSIDE), outside: (&namespace, &device) };
     link.add_ipv6(&mut outside, (prefix, GATEWAY), &with_ipv6)
+}
+
+/// Whether [`readdress`] has given a container exactly these IPv4 `addresses`, or it has no interface. Blocks.
+///
+/// # Errors
+/// When the node has no network of containers, or the kernel refuses.
+pub fn has_addresses(
+    namespace: &str,
+    task: TaskId,
+    addresses: &BTreeSet<Ipv4Addr>,
+) -> io::Result<bool> {
+    let mut outside = within(Namespace::named(namespace)?, Links::here)?;
+    let Some(index) = outside.index(&task_device(task)) else { return Ok(true) };
+    Ok(routed(&mut outside, index)? == *addresses)
+}
+
+/// The addresses behind the interface `index`. Their routes are added last, so these addresses are fully set up.
+fn routed(outside: &mut Links, index: u32) -> io::Result<BTreeSet<Ipv4Addr>> {
+    let routes = outside.routes()?.into_iter().filter(|route| route.interface == index);
+    Ok(routes.map(|route| route.to.first()).collect())
 }
 
 /// The addresses that are in one of `networks`, each with its subnet.

@@ -29,6 +29,7 @@ mod reconciler;
 mod relay;
 mod rules;
 mod serve;
+mod shutdown;
 mod signal;
 mod stand_in;
 mod sweeper;
@@ -52,7 +53,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 
 use self::fatal::exit_on_panic;
 use self::forward::Forwarder;
-pub use self::interface::readdress;
+pub use self::interface::{has_addresses, readdress};
 pub use self::leftovers::remove_leftovers;
 use self::leftovers::undo_on_failure;
 pub use self::lock::is_running;
@@ -69,7 +70,7 @@ use self::wire::Sockets;
 use crate::control::Client;
 use crate::dns::Server;
 use crate::floating::Keeper;
-use crate::kernel::ignore_termination_signals;
+use crate::kernel::{block_sigterm, ignore_termination_signals};
 use crate::relay::Listener;
 use crate::requirements::with_missing_features;
 use crate::shared::Shared;
@@ -110,6 +111,7 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let _lock = lock::take(dir)?;
+    block_sigterm();
     exit_on_panic(&dir.join(crate::FAILURE));
     undo_on_failure(node, || start_and_serve(dir, node, listen))
 }
@@ -161,6 +163,7 @@ fn start_and_serve(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()>
         reconciler: reconciler.clone(),
     }))?;
     forwarder.adverts.get_or_init(|| floating.inbox.clone());
+    shutdown::watch(reconciler.clone(), Client::new(dir))?;
     let ends = AtomicBool::new(false);
     Arc::new(Plane { reconciler, peers, forwarder, shared, paths, watcher, floating, ends })
         .serve(&listener);

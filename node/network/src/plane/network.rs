@@ -423,6 +423,11 @@ impl ContainerNetwork {
         self.ipv6.attach(&link, addresses)
     }
 
+    /// Whether a container has an interface.
+    pub(super) fn is_attached(&self, task: TaskId) -> bool {
+        self.links.index(&task_device(task)).is_some()
+    }
+
     /// Removes the interface of a container, with its routes.
     pub(super) fn detach(&mut self, task: TaskId) -> io::Result<()> {
         self.links.remove(&task_device(task))

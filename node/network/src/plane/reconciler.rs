@@ -357,6 +357,12 @@ impl Reconciler {
         network.attach_ipv6(task, &with_ipv6, inside)
     }
 
+    /// Whether a task of the topology has an interface. The kernel removes it with the task's last process.
+    pub(super) fn has_containers(&self) -> bool {
+        let state = self.lock();
+        state.wanted.iter().flat_map(|it| it.tasks.keys()).any(|it| state.network.is_attached(*it))
+    }
+
     /// Removes the interface of a container.
     pub(super) fn detach(&self, task: TaskId) -> io::Result<()> {
         self.lock().network.detach(task)

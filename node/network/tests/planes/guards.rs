@@ -214,3 +214,27 @@ fn a_second_data_plane_does_not_wait_forever_and_ends_on_sigterm() {
     a.plane.wait().unwrap();
     assert!(!swarm_network::is_running(&a.dir));
 }
+
+#[test(needs(SITE))]
+fn sigterm_ends_a_data_plane_after_its_last_container() {
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    plan.set([&a, &b], &[1, 2]);
+    let (client, server) = (plan.tasks[0], plan.tasks[1]);
+    a.serves(server, "one");
+    let answers = |host: &Host| {
+        eventually("the server answers", || match host.gets(client, server.1) {
+            answer if answer.starts_with("one") => Ok(()),
+            answer => Err(answer),
+        });
+    };
+    answers(&a);
+    let pid = rustix::process::Pid::from_child(&a.plane);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+    // A new client needs the data plane for its interface.
+    answers(&a);
+    a.children[0].kill().unwrap();
+    let status = eventually("it exits", || a.plane.try_wait().unwrap().ok_or_else(String::new));
+    assert!(status.success(), "{status}");
+}
