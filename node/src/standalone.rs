@@ -166,6 +166,10 @@ impl Containers for OwnContainers {
         layer.map_err(|error| format!("cannot read the files of the container: {error}"))
     }
 
+    fn await_addresses(&self, task: TaskId) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(crate::network::await_addresses(&self.0, task))
+    }
+
     fn is_free(&self, port: HostPort) -> bool {
         self.runtime().is_ok_and(|runtime| runtime.can_listen(port))
     }

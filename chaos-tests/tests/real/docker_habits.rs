@@ -198,3 +198,77 @@ async fn compose_can_read_the_output_of_a_restarted_container() -> Result<()> {
     );
     Ok(())
 }
+
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
+async fn leaving_removes_nothing_that_another_client_has_made() -> Result<()> {
+    let (cluster, docker) = node().await?;
+    let swarm = async |line: &str| {
+        let words = Vec::from_iter(line.split(' '));
+        Swarm::at(&cluster.nodes()[0].dir, &words).run().await?.ok()
+    };
+    let file = cluster.scratch().join("content");
+    fs::write(&file, "content")?;
+    for kind in ["secret", "config"] {
+        swarm(&format!("{kind} create native {}", file.display())).await?;
+        docker.run(&format!("{kind} create own {}", file.display())).await?;
+        let labels = docker.run(&format!("{kind} inspect -f {{{{.Spec.Labels}}}} own")).await?;
+        assert_eq!(labels, "map[]\n");
+    }
+    swarm("service create -d --name native --replicas 0 app:1 /bin/app").await?;
+    docker.run("service create -d --name own --replicas 0 app:1 /bin/app").await?;
+
+    fails(&docker.try_run("swarm leave --force").await?, 1, "service native was not made by")?;
+    assert_eq!(swarm("service ls -q").await?.lines().count(), 2);
+    swarm("service rm native").await?;
+    docker.run("swarm leave --force").await?;
+    for kind in ["secret", "config"] {
+        swarm(&format!("{kind} inspect native")).await?;
+        ensure!(swarm(&format!("{kind} inspect own")).await.is_err(), "the {kind} is left");
+    }
+    Ok(())
+}
+
+#[test(needs(LONG, CONTAINERS, NETWORKS, DOCKER))]
+async fn leaving_removes_the_network_of_a_task_that_does_not_stop() -> Result<()> {
+    let (_cluster, docker) = node().await?;
+    docker.run("network create -d overlay shop").await?;
+    // As process 1, `sleep` ignores its stop signal.
+    let options = "--name slow --network shop --stop-grace-period 1h";
+    docker.run(&format!("service create -q {options} app:1 sleep 86400")).await?;
+    docker.run("swarm leave --force").await?;
+    let left = docker.run("network ls --format {{.Name}}").await?;
+    ensure!(!left.contains("shop"), "{left}");
+    Ok(())
+}
+
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
+async fn a_connected_container_has_an_address_of_the_range_at_once() -> Result<()> {
+    let (_cluster, docker) = node().await?;
+    docker.run("network create --subnet 172.30.41.0/24 --ip-range 172.30.41.64/30 shop").await?;
+    docker.run("run -d --name web app:1 /bin/app").await?;
+    let pid = docker.run("inspect -f {{.State.Pid}} web").await?;
+    let has_address = || -> Result<bool> {
+        let routes = fs::read_to_string(format!("/proc/{}/net/fib_trie", pid.trim()))?;
+        Ok(routes.contains("172.30.41.65\n"))
+    };
+    for _round in 0..3 {
+        docker.run("network connect shop web").await?;
+        ensure!(has_address()?, "the address is missing");
+        docker.run("network disconnect shop web").await?;
+        ensure!(!has_address()?, "the address is left");
+    }
+    Ok(())
+}
+
+#[test(needs(CONTAINERS, NETWORKS, DOCKER))]
+async fn a_long_name_of_compose_run_is_shortened() -> Result<()> {
+    let (_cluster, docker) = node().await?;
+    docker.run("network create shop").await?;
+    let name = format!("{}-run-0123456789ab", "a".repeat(60));
+    let options = format!("--name {name} --network shop --network-alias {name} app:1 /bin/app");
+    ensure!(docker.try_run(&format!("create {options}")).await?.code != 0, "a user's name is cut");
+    let id = docker.run(&format!("create -l com.docker.compose.oneoff=True {options}")).await?;
+    let shown = docker.run(&format!("inspect -f {{{{.Name}}}} {}", id.trim())).await?;
+    assert_eq!(shown, format!("/{}-run-0123456789ab\n", "a".repeat(46)));
+    Ok(())
+}

@@ -56,14 +56,25 @@ pub enum Order {
 /// Assigns an address to the container `id` in each network in which the user has chosen none.
 pub fn assign_all(view: &View, id: ServiceId, template: &mut TaskTemplate, order: Order) {
     for joined in template.runtime.program().networks.clone() {
-        // A tenant may not choose addresses in a network of `default`.
-        let is_borrowed = view
-            .services
-            .get(&id)
-            .is_some_and(|it| view.is_borrowed(&it.spec.namespace, joined.network));
-        if joined.network != INGRESS_ID && !is_borrowed && chosen(template, &joined).is_none() {
-            assign(template, joined.network, select(view, id, &joined, order));
-        }
+        assign_one(view, id, template, &joined, order);
+    }
+}
+
+/// Like [`assign_all`], but only for `joined`, which is one of the networks of `template`.
+pub fn assign_one(
+    view: &View,
+    id: ServiceId,
+    template: &mut TaskTemplate,
+    joined: &NetworkReference,
+    order: Order,
+) {
+    // A tenant may not choose addresses in a network of `default`.
+    let is_borrowed = view
+        .services
+        .get(&id)
+        .is_some_and(|it| view.is_borrowed(&it.spec.namespace, joined.network));
+    if joined.network != INGRESS_ID && !is_borrowed && chosen(template, joined).is_none() {
+        assign(template, joined.network, select(view, id, joined, order));
     }
 }
 

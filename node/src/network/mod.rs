@@ -56,6 +56,7 @@ use crate::network::part::Overlay;
 
 pub(crate) use keys::serve;
 pub(crate) use ports::within as published_ports;
+pub(crate) use reconnect::await_addresses;
 pub(crate) use scope::{Differences, Scope, changed};
 pub(crate) use taken_ports::{first as first_taken_port, publisher, tell as tell_taken_ports};
 pub(crate) use topology::{addresses, takes_connections, templates_in_use};
@@ -324,8 +325,7 @@ pub fn hand_over_addresses(data_dir: &Path) {
     client(data_dir).ask(&Request::Resign, PATIENCE).ok();
 }
 
-/// Ends the data plane of a stopped node, and leaves the networks in place. The data plane ignores SIGTERM, so a
-/// machine that shuts down would otherwise wait for it. Blocking.
+/// Ends the data plane of a stopped node, and leaves the networks in place. Blocking.
 pub fn end_data_plane(data_dir: &Path) {
     // The request fails if the node has no networks.
     ask_last(data_dir, &Request::End);

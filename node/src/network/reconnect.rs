@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::ordering::IntoMap as _;
@@ -13,6 +14,32 @@ use super::topology::addresses;
 use crate::core::Core;
 
 type Addresses = BTreeMap<ObjectId, Ipv4Addr>;
+
+/// How often [`await_addresses`] checks a container, and the pause between the checks.
+const CHECKS: (u32, Duration) = (1000, Duration::from_millis(10));
+
+/// Waits until the container of `task` has the addresses that this node's replica gives it, or has ended.
+///
+/// # Errors
+/// When it still has other addresses after 10 s.
+pub(crate) async fn await_addresses(core: &Core, task: TaskId) -> Result<(), String> {
+    let (checks, pause) = CHECKS;
+    for _ in 0..checks {
+        let view = core.consensus.view();
+        let Some(running) = view.tasks.get(&task).filter(|it| it.status.runs()) else {
+            return Ok(());
+        };
+        let wanted = addresses(&view, running).map(|(_, address)| address).collect();
+        let namespace = swarm_network::interface(&core.id.to_string());
+        let check = move || swarm_network::has_addresses(&namespace, task, &wanted);
+        if core.work.run(check).await.unwrap_or(false) {
+            return Ok(());
+        }
+        tokio::time::sleep(pause).await;
+    }
+    Err("the change is stored, but the container's interface lacks it: run `swarm doctor`"
+        .to_owned())
+}
 
 /// The network settings that were last applied to the containers.
 #[derive(Debug, Default)]

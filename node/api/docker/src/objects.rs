@@ -21,6 +21,7 @@ use super::error::Error;
 use super::filters::Filters;
 use super::node::Node;
 use super::reply::{self, Reply};
+use super::spec::round_trip::LABEL as SENT;
 
 /// The IPv6 address of the container that has `ipv4` in `network`, and the length of its prefix.
 pub(crate) fn ipv6_address(network: &ObjectEntry, ipv4: Ipv4Addr) -> Option<(Ipv6Addr, u8)> {
@@ -92,10 +93,11 @@ fn to_docker(object: &ObjectEntry) -> Value {
     let mut spec =
         object.spec.serialize_untagged(serde_json::value::Serializer).unwrap_or_default();
     let mut labels = object.labels();
+    labels.remove(SENT);
     if let Some(driver) = labels.remove(TEMPLATE_LABEL) {
         spec["Templating"] = json!({ "Name": driver });
-        spec["Labels"] = json!(labels);
     }
+    spec["Labels"] = json!(labels);
     json!({
         "ID": object.id,
         "Version": { "Index": object.meta.version },
@@ -127,8 +129,9 @@ pub(crate) async fn inspect(call: &Call, kind: Kind, name: &str) -> Result<Reply
 
 /// Creates a secret or config.
 pub(crate) async fn create(call: &mut Call, kind: Kind) -> Result<Reply, Error> {
-    let spec = call.body::<Spec>().await?.value.into_native(kind)?;
-    let done = call.node.ask().create_object(kind, spec).await?;
+    let mut wanted = call.body::<Spec>().await?.value;
+    wanted.labels.insert(SENT.to_owned(), String::new());
+    let done = call.node.ask().create_object(kind, wanted.into_native(kind)?).await?;
     reply::json(StatusCode::CREATED, &json!({ "ID": done.id }))
 }
 
@@ -150,8 +153,9 @@ pub(crate) async fn update(call: &mut Call, kind: Kind, name: &str) -> Result<Re
     let version = call.query.version()?;
     let mut wanted = call.body::<Spec>().await?.value;
     wanted.data.get_or_insert_default();
-    let mut spec = wanted.into_native(kind)?;
     let before = call.node.ask().object(kind, name).await?;
+    wanted.labels.extend(before.spec.labels().get(SENT).map(|it| (SENT.to_owned(), it.clone())));
+    let mut spec = wanted.into_native(kind)?;
     if content(&spec).is_empty() {
         // The node keeps the content of a secret by itself.
         if let ObjectSpec::Config(config) = &mut spec {

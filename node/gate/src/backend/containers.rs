@@ -59,6 +59,9 @@ pub trait Containers: Debug + Send + Sync {
     /// The writable layer of a container; `None` if it has never started. Blocks on the disk.
     fn layer(&self, service: ServiceId) -> Result<Option<WritableLayer>, String>;
 
+    /// Waits until the running `task` has the addresses that this node's replica gives it. Fails after 10 s.
+    fn await_addresses(&self, task: TaskId) -> BoxFuture<'_, Result<(), String>>;
+
     /// Whether `port` is free on this node.
     fn is_free(&self, port: HostPort) -> bool;
 

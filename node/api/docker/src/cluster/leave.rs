@@ -10,6 +10,7 @@ use swarm_model::id::ServiceId;
 use swarm_model::kind::Kind;
 use swarm_model::labels::Labelled as _;
 use swarm_model::node::{Availability, Role};
+use swarm_model::runtime::Signal;
 use swarm_native::types::{Info, NodeUpdate, Written};
 use tokio::time::{Instant, sleep};
 
@@ -17,9 +18,12 @@ use super::record::{is_of_swarm, swarm_services};
 use crate::error::Error;
 use crate::networks::settings::Declared;
 use crate::node::Node;
+use crate::spec::round_trip::LABEL as SENT;
 
-/// How long the request waits for tasks to stop. Clients give up after a minute.
+/// How long tasks may take to stop. They are then killed, as Docker kills them at once.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
+/// How long the request waits for killed tasks. Clients give up after a minute.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two checks of whether the tasks have stopped.
 const STOP_POLL: Duration = Duration::from_millis(100);
 
@@ -36,25 +40,36 @@ pub(super) fn require_one_node(info: &Info) -> Result<(), Error> {
     Err(Error::unsupported("leaving a cluster of several nodes with this API", hint))
 }
 
-/// Removes the swarm's services, secrets, configs and overlay networks, and resets its settings and tokens.
+/// Removes the overlay networks, and the services, secrets and configs of Docker's clients. Resets the swarm's
+/// settings and tokens.
 ///
 /// # Errors
-/// When the node refuses, or another node has joined.
+/// When the node refuses, another node has joined, or another client has made a service.
 pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
+    let services = swarm_services(node).await?;
+    if let Some(other) = services.iter().find(|it| !it.service.spec.labels.contains_key(SENT)) {
+        return Err(Error::conflict(format!(
+            "service {} was not made by Docker's client: remove such services first; nothing was changed",
+            other.service.spec.name
+        )));
+    }
     // Replace the tokens first, so that a client without permission to do so fails before anything is removed.
     for role in [Role::Worker, Role::Manager] {
         node.ask().rotate_join_token(role).await?;
     }
     // A node may have joined before the tokens were replaced.
     require_one_node(&node.ask().info().await?)?;
-    for entry in swarm_services(node).await? {
+    for entry in services {
         gone_or_kept(node.ask().remove_service(&entry.service.id.to_string()).await)?;
     }
     wait_for_tasks(node).await?;
     for kind in [Kind::Secret, Kind::Config, Kind::Network] {
         for object in node.ask().objects(kind, None).await? {
-            let is_local = kind == Kind::Network && Declared::of(&object).is_local();
-            if !is_local && is_of_swarm(&object.labels()) {
+            let is_kept = match kind == Kind::Network {
+                true => Declared::of(&object).is_local(),
+                false => !object.spec.labels().contains_key(SENT),
+            };
+            if !is_kept && is_of_swarm(&object.labels()) {
                 gone_or_kept(node.ask().remove_object(kind, &object.id.to_string()).await)?;
             }
         }
@@ -81,8 +96,15 @@ async fn wait_for_tasks(node: &Node) -> Result<(), Error> {
         let tasks = node.ask().tasks(None).await?;
         let kept = node.ask().services(None).await?;
         let kept: BTreeSet<ServiceId> = kept.iter().map(|it| it.service.id).collect();
-        if tasks.iter().all(|entry| kept.contains(&entry.task.service)) || Instant::now() > end {
-            return Ok(());
+        let left = Vec::from_iter(tasks.iter().filter(|it| !kept.contains(&it.task.service)));
+        let Some(first) = left.first() else { return Ok(()) };
+        if Instant::now() > end + KILL_TIMEOUT {
+            let task = first.task.id;
+            return Err(Error::conflict(format!("task {task} has not ended yet: leave again")));
+        }
+        for entry in left.iter().filter(|_| Instant::now() > end) {
+            // This fails for a task that has just ended.
+            drop(node.ask().signal_container(&entry.task.id.to_string(), Some(Signal::KILL)).await);
         }
         sleep(STOP_POLL).await;
     }

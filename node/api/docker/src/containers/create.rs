@@ -15,7 +15,7 @@ use swarm_runtime::standalone_options::MAC_ADDRESS;
 
 use super::request::{Chosen, Endpoint, Request};
 use super::sharing::{self, is_mounted};
-use super::{ignored, links, port_ranges, reworded, static_addresses, template};
+use super::{ignored, links, one_off, port_ranges, reworded, static_addresses, template};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
@@ -68,7 +68,7 @@ fn check_platform(wanted: Option<&str>, platforms: &[String], image: &str) -> Re
 /// Creates a container.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let body = call.body::<Value>().await?.value;
-    let Parsed { value: request, mut warnings } =
+    let Parsed { value: mut request, mut warnings } =
         body::parse::<Box<Request>>(body.to_string().as_bytes())?;
     let mut links = Vec::new();
     for endpoint in request.networking_config.endpoints_config.values() {
@@ -76,7 +76,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     }
     links.extend_from_slice(&request.host_config.links);
     let (node, given_name) = (&call.node, call.query.text("name"));
-    let name = given_name.map(name).transpose()?;
+    let name = given_name.map(|it| name(&one_off::fitting_name(it, &mut request))).transpose()?;
     let image = images::find(node, &request.image).await?;
     check_platform(call.query.text("platform"), &image.image.platforms, &request.image)?;
     let (mut task_template, mut options) = template::from_request(&request, &image, &mut warnings)?;

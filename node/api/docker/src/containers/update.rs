@@ -5,9 +5,9 @@
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use swarm_control::standalone_addresses;
+use swarm_control::standalone_addresses::{self, Order};
 use swarm_model::container::Network;
-use swarm_model::id::ObjectId;
+use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
@@ -33,7 +33,7 @@ use crate::{networks, retry, scope};
 
 /// An editable copy of the job behind a standalone container.
 struct Draft {
-    id: String,
+    id: ServiceId,
     version: Version,
     spec: ServiceSpec,
     is_active: bool,
@@ -48,15 +48,15 @@ impl Draft {
                 "{container} is a task of the service {service}: update the service instead"
             )));
         }
-        let id = entry.service.to_string();
-        let ServiceEntry { service, .. } = node.ask().service(&id).await?;
+        let id = entry.service;
+        let ServiceEntry { service, .. } = node.ask().service(&id.to_string()).await?;
         let (version, spec) = (service.meta.version, ServiceSpec::clone(&service.spec));
         Ok(Self { id, version, spec, is_active: entry.state.is_active() })
     }
 
     async fn store(&self, node: &Node) -> Result<(), Error> {
         node.ask()
-            .update_service(&self.id, Some(self.version), self.spec.clone().into())
+            .update_service(&self.id.to_string(), Some(self.version), self.spec.clone().into())
             .await
             .map(drop)
             .map_err(reworded)
@@ -251,23 +251,40 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
         return Err(Error::invalid(warning));
     }
     let node = &call.node;
-    let store = || store_connection(node, &wanted, network, &member, joins);
-    let is_active = retry::on_conflict(store).await?;
-    if joins && is_active && member.address.is_none() {
+    let store = |order| {
+        let (wanted, member) = (&wanted, &member);
+        retry::on_conflict(move || store_connection(node, wanted, network, member, joins, order))
+    };
+    let mut stored = store(Some(Order::Lowest)).await;
+    // Another container may have taken the address. The last attempt leaves the choice to the cluster.
+    for order in [Some(Order::Scattered), None] {
+        if stored.as_ref().is_err_and(|it| it.status == StatusCode::BAD_REQUEST) {
+            stored = store(order).await;
+        }
+    }
+    if !stored? {
+        return Ok(reply::empty(StatusCode::OK));
+    }
+    if joins && member.address.is_none() {
         // The container is connected even if this step fails. Its next restart then changes the address.
         drop(retry::on_conflict(|| keep_address(node, &wanted.container, &member)).await);
+    }
+    let task = find(node, &wanted.container).await?.task;
+    if let Some((task, local)) = task.zip(node.0.backend().containers()) {
+        local.await_addresses(task).await.map_err(Error::internal)?;
     }
     Ok(reply::empty(StatusCode::OK))
 }
 
 /// Stores that a container joins or leaves the network of `member`, which the client calls `network`. Returns
-/// whether the container is active.
+/// whether the container is active. With an `order`, an active container gets its address as at a start.
 async fn store_connection(
     node: &Node,
     wanted: &Connection,
     network: &str,
     member: &NetworkReference,
     joins: bool,
+    order: Option<Order>,
 ) -> Result<bool, Error> {
     let mut draft = Draft::of(node, &wanted.container).await?;
     if StandaloneOptions::of(&draft.spec.task_template).sharing.network.is_some() {
@@ -300,6 +317,10 @@ async fn store_connection(
     }
     if joins {
         membership::join(template, member.clone());
+        if let Some(order) = order.filter(|_| draft.is_active) {
+            let reading = node.reading().await;
+            standalone_addresses::assign_one(reading.view(), draft.id, template, member, order);
+        }
     } else {
         membership::leave(template, member.network);
     }

@@ -25,8 +25,9 @@ use super::stored::{self, MAPS};
 use super::types::ServiceSpec;
 use crate::version::Version;
 
-/// The label that stores the sent values. Docker's clients do not see it.
-const LABEL: &str = "swarm.docker.sent";
+/// The label that stores the sent values. Docker's clients do not see it. It is empty on the secrets and configs
+/// that these clients have created.
+pub(crate) const LABEL: &str = "swarm.docker.sent";
 /// An entry with this pointer says that the other entries apply to the form of [`stored`]. Version 0.6.0 wrote
 /// entries that apply to the spec with all its fields.
 const STORED_FORM: &str = "";
