@@ -86,6 +86,38 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
 }
 
 #[test(needs(CONTAINERS))]
+async fn a_task_waits_for_the_only_holder_of_its_image() -> Result<()> {
+    let (mut cluster, registry) = (Cluster::start(1, 1).await?, Registry::start()?);
+    let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();
+    let run = async |node: usize, line: &str| {
+        Swarm::at(&dirs[node], &Vec::from_iter(line.split(' '))).run().await
+    };
+    let shows = async |line: &str, words: &str| {
+        wait_until(words, SOON, async || {
+            let output = run(0, line).await.ok()?;
+            (output.stdout + &output.stderr).contains(words).then_some(())
+        })
+        .await
+    };
+    let (name, files) =
+        (format!("{}/own:1", registry.address()), busybox(cluster.scratch(), "app", "")?);
+    let digest = run(1, &format!("image import {} {name}", files.display())).await?.ok()?;
+    // A drained node makes no copy.
+    run(0, "node update --availability drain self").await?.ok()?;
+    let options = "-d --name web --constraint node.role==manager --restart-condition none";
+    run(0, &format!("service create {options} {name}@{} sleep 86400", digest.trim()))
+        .await?
+        .ok()?;
+    shows("doctor", "is in no registry, and only on").await?;
+
+    cluster.node(1).stop().await?;
+    run(0, "node update --availability active self").await?.ok()?;
+    shows("service ps --no-trunc web", "which has it").await?;
+    cluster.node(1).restart()?;
+    cluster.converged(0, "web", SOON).await
+}
+
+#[test(needs(CONTAINERS))]
 async fn all_nodes_use_the_mirrors_of_a_registry() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();

@@ -42,16 +42,17 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_build::Builder;
-use swarm_images::{Credentials, Digest, Error, Images, Login, Pull, Reference, Settings, Source};
+use swarm_images::{
+    Credentials, Digest, Error, Images, Login, Pull, Reference, Revisions, Settings, Source,
+};
 use swarm_model::feature::{Feature, base_name};
 use swarm_model::id::NodeId;
 use swarm_model::image_copies;
-use swarm_model::meta::Version;
+use swarm_model::meta::{Revision, Version};
 use swarm_model::node::Role;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_state::ObservedState;
 use swarm_model::tenant::Tenant;
-use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::clock::SystemClock;
 use swarm_net::late::Late;
@@ -79,8 +80,8 @@ pub const SIGNATURE_PATIENCE: Duration = Duration::from_secs(40);
 pub struct Running {
     /// The image.
     pub digest: Digest,
-    /// When the service got the image.
-    pub since: Timestamp,
+    /// The version of the service that got the image.
+    pub since: Version,
 }
 
 /// The images of the cluster or of one tenant, as this node has them. Clones of this handle share the images.
@@ -112,6 +113,12 @@ struct Site {
     holds: Arc<OnceLock<Holds>>,
 }
 
+impl Revisions for Site {
+    fn newest(&self) -> Revision {
+        self.cluster.get().and_then(Weak::upgrade).map(|it| it.view().revision).unwrap_or_default()
+    }
+}
+
 fn settings(site: &Site, tenancy: Option<&Arc<Tenancy>>) -> Settings {
     let mut settings = Settings::default();
     settings.registries.mirrors = mirrors::of(site.cluster.clone());
@@ -123,6 +130,7 @@ fn settings(site: &Site, tenancy: Option<&Arc<Tenancy>>) -> Settings {
     settings.registries.proxies = Proxies::from_env();
     settings.emulators = Some(PathBuf::from("/proc/sys/fs/binfmt_misc"));
     settings.clock = Some(Arc::new(SystemClock));
+    settings.revisions = Some(Arc::new(site.clone()));
     settings.tasks = Some(Arc::new(RunDirs::of(&site.data_dir, tenancy.map(|it| it.tenant))));
     settings.added = site.added.clone();
     if let Some(tenancy) = tenancy {
@@ -417,7 +425,6 @@ fn users(
 mod tests {
     use crate::*;
     use swarm_images::Platform;
-    use swarm_model::clock::Clock as _;
     use swarm_model::container::ContainerSpec;
     use swarm_model::fuzz::sample;
 
@@ -456,8 +463,9 @@ mod tests {
             (digest, warning.unwrap().contains("the service keeps"))
         };
         let runs = Digest::of(b"running");
-        let since = |since: Timestamp| Some(Running { digest: runs, since });
-        let long_ago = Timestamp::from_millis(0);
+        let since = |since: Version| Some(Running { digest: runs, since });
+        // Without a cluster, a tag has the revision 0.
+        let (long_ago, later) = (Version(0), Version(1));
 
         let left = pulled("app:stable");
         assert_eq!(resolve(since(long_ago)).await, (runs, true), "a pull left the tag");
@@ -466,7 +474,7 @@ mod tests {
             let tagged = pulled(source);
             images.here().tag(&name(source), &stable).unwrap();
             assert_eq!(resolve(since(long_ago)).await, (tagged, false), "{source} is newer");
-            assert_eq!(resolve(since(SystemClock.now())).await, (runs, true), "{source} is older");
+            assert_eq!(resolve(since(later)).await, (runs, true), "{source} is older");
         }
         images.here().tag_copy(&name("app:2"), &stable).unwrap();
         assert_eq!(resolve(since(long_ago)).await, (runs, true), "a pull moved the tag");

@@ -43,7 +43,7 @@ impl NodeImages {
         }
         let asked = Box::pin(self.here().resolve(name, how));
         let tagged_at = self.here().tagged_at(name);
-        let kept = running.filter(|running| tagged_at.is_none_or(|at| at <= running.since));
+        let kept = running.filter(|running| tagged_at.is_none_or(|at| running.since > at.into()));
         let fallback = kept.map(|kept| kept.digest).or(known.map(|named| named.digest));
         let own = tagged_at.and(known).map(|named| named.digest);
         let digest = match fallback.or_else(|| self.in_services(name)) {

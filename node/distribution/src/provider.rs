@@ -9,9 +9,13 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_file::blocking::Blocking;
 use swarm_images::{Credentials, Digest, Error, Images, Login, Pull, Reference, Root};
+use swarm_model::clock::Clock as _;
+use swarm_model::image_copies;
 use swarm_model::inputs::PullPolicy;
 use swarm_model::lifecycle::PULLS;
+use swarm_model::node::Reachability;
 use swarm_model::tenant::{Tenant, TrustRules};
+use swarm_net::clock::SystemClock;
 use swarm_net::task::rest;
 use swarm_runtime::Access;
 use swarm_runtime::hindrance::{Awaited, Hindrance};
@@ -24,6 +28,10 @@ use crate::{NodeImages, Running, SIGNATURE_PATIENCE, not_provided, nowhere};
 const PROGRESS_PAUSE: Duration = Duration::from_millis(500);
 /// A replica lags by at most this many pauses, unless its node is overloaded.
 const LAG_PAUSES: usize = 8;
+/// How long a task waits for a node that has its image, and may be restarting.
+const HOLDER_PATIENCE: Duration = Duration::from_secs(60);
+/// Pause between two searches for that node.
+const HOLDER_PAUSE: Duration = Duration::from_secs(1);
 
 impl NodeImages {
     async fn pull_by(&self, name: &Reference, policy: PullPolicy, logins: &[String]) -> Pull {
@@ -100,6 +108,39 @@ impl NodeImages {
         rest(self.pull_as(name, Login::Nobody).turn()).await;
     }
 
+    /// The name of another node that has reported a copy of a loaded image, and has not been down for long.
+    fn expected_holder(&self, digest: Digest) -> Option<String> {
+        let cluster = self.cluster()?;
+        let view = cluster.view();
+        let ids = view.image_copies.get(&image_copies::key(self.tenant(), &digest.to_string()))?;
+        let mut holders = ids.iter().filter_map(|id| view.nodes.get(id));
+        let holder = holders.find(|it| {
+            let is_lost = it.status.reachability == Reachability::Down
+                && SystemClock.now().since(it.status.since) > HOLDER_PATIENCE;
+            it.id != cluster.id() && !it.is_metered() && !is_lost
+        });
+        holder.map(|it| it.description.hostname.clone())
+    }
+
+    /// Searches the nodes for an image, and waits for a holder that does not answer. Returns whether a source in
+    /// `how` has the image.
+    async fn find_holder(&self, name: &Reference, how: &mut Pull, progress: &Progress) -> bool {
+        let Some(digest) = name.digest() else { return false };
+        let (end, mut is_told) = (Instant::now() + HOLDER_PATIENCE, false);
+        loop {
+            how.sources = self.pull_as(name, Login::Nobody).sources;
+            if how.find_holders(digest).await {
+                return true;
+            }
+            let holder = self.expected_holder(digest).filter(|_| Instant::now() < end);
+            let Some(holder) = holder else { return false };
+            if !std::mem::replace(&mut is_told, true) {
+                progress(format!("{PULLS}{}: waiting for {holder}, which has it", short(name)));
+            }
+            rest(HOLDER_PAUSE).await;
+        }
+    }
+
     async fn get(
         &self,
         name: Reference,
@@ -118,21 +159,21 @@ impl NodeImages {
         let _permit = self.transfer_permit().await;
         let mut how = self.pull_by(&name, policy, logins).await;
         how.is_for_task = true;
-        let said = Downloads::new(&name, progress);
+        let said = Arc::new(Downloads::new(&name, progress.clone()));
+        let failures = said.clone();
         how.progress = Some(Arc::new(move |it| said.note(it)));
+        how.on_retry = Some(Arc::new(move |error| failures.note_retry(error)));
         let mut pulled = self.here().pull(&name, &how).await;
         // The attempts to reach the registry take a while. A node with the image may be back by now.
         let may_have_missed = |error: &Error| {
+            let has_holder = || name.digest().and_then(|it| self.expected_holder(it)).is_some();
             matches!(error, Error::Unreachable { .. })
-                || how.has_many_sources() && !error.is_unwritable()
+                || !error.is_unwritable() && (how.has_many_sources() || has_holder())
         };
-        if pulled.as_ref().is_err_and(may_have_missed) {
-            how.sources = self.pull(&name).await.sources;
-            if let Some(digest) = name.digest()
-                && how.find_holders(digest).boxed().await
-            {
-                pulled = self.here().pull(&name, &how).await;
-            }
+        if pulled.as_ref().is_err_and(may_have_missed)
+            && self.find_holder(&name, &mut how, &progress).boxed().await
+        {
+            pulled = self.here().pull(&name, &how).await;
         }
         let pulled = pulled.map_err(|error| match error {
             Error::Login { .. } if !logins.is_empty() => format!(
@@ -318,6 +359,10 @@ struct Layers {
 impl Downloads {
     fn new(name: &Reference, progress: Progress) -> Self {
         Self { name: short(name), progress, state: Mutex::default() }
+    }
+
+    fn note_retry(&self, error: &Error) {
+        (self.progress)(format!("{PULLS}{}: trying again: {error}", self.name));
     }
 
     fn note(&self, it: swarm_images::Progress) {

@@ -82,8 +82,8 @@ impl Images {
     }
 
     /// Removes unneeded data that was stored more than an hour ago, unless a call in the last hour found the data
-    /// needed. Removes more if the free space is less than twice the setting `reserve_bytes`. Also makes new
-    /// layers durable. Call this function every few minutes. Blocks on the disk.
+    /// needed, or the store was opened in that hour. Removes more if the free space is less than twice the setting
+    /// `reserve_bytes`. Also makes new layers durable. Call this function every few minutes. Blocks on the disk.
     ///
     /// # Errors
     /// When the disk fails, or the images that a task uses cannot be determined. In the second case, nothing is
@@ -286,6 +286,13 @@ impl Images {
             Reach::All => self.forget_steps(None),
             Reach::Only(_) => Vec::new(),
         });
+        let nothing = BTreeSet::new();
+        let reach = match reach {
+            Reach::Older(than) if self.last_needed().has_gap(than + AGE_MIN, than) => {
+                Reach::Only(&nothing)
+            }
+            Reach::Older(_) | Reach::Only(_) | Reach::All => reach,
+        };
         let (mut freed, mut gone) = (Freed::default(), Vec::new());
         for (digest, path) in self.blobs().files()? {
             if !needed.parts.contains(&digest) && reach.has(Some(digest), &path) {

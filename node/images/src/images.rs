@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use swarm_file::{Budget, DiskReserve, RESERVE_BYTES};
 use swarm_model::clock::Clock;
-use swarm_model::units::Timestamp;
+use swarm_model::meta::Revision;
 use tokio::sync::Notify;
 
 use crate::contents::stacked;
@@ -18,6 +18,12 @@ use crate::pull::Arrivals;
 use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
 use crate::store::{Blobs, ByUser, Layer, Layers, Lease, Leases, Names, Way};
 use crate::{Digest, Error, ImageConfig, Lack, Platform, Reference, Tasks, programs};
+
+/// The node's position in the history of its cluster.
+pub trait Revisions: std::fmt::Debug + Send + Sync {
+    /// The newest revision that this node has applied.
+    fn newest(&self) -> Revision;
+}
 
 /// Settings of a node's images.
 #[derive(Debug, Clone)]
@@ -32,8 +38,10 @@ pub struct Settings {
     pub tasks: Option<Arc<dyn Tasks>>,
     /// How registries are reached.
     pub registries: RegistrySettings,
-    /// The clock for [`Images::tagged_at`]. Without a clock, no times are recorded.
+    /// Without a clock, neither the time of a tag nor that of the start is recorded.
     pub clock: Option<Arc<dyn Clock>>,
+    /// The revisions for [`Images::tagged_at`].
+    pub revisions: Option<Arc<dyn Revisions>>,
     /// Limits the disk space of the store and its builds. With a budget, the number of names is limited too.
     pub budget: Option<Arc<dyn Budget>>,
     /// The signal for [`Images::added`], which several stores may share.
@@ -51,6 +59,7 @@ impl Default for Settings {
             tasks: None,
             registries,
             clock: None,
+            revisions: None,
             budget: None,
             added: Arc::default(),
         }
@@ -138,6 +147,7 @@ impl Images {
         let registries = Registries::new(settings.registries.clone());
         let (leases, arrivals) = (Arc::default(), Arrivals::default());
         let dir = dir.to_owned();
+        let last_needed = LastNeeded::since(settings.clock.as_ref().map(|clock| clock.now()));
         let images = Self(Arc::new(Inner {
             dir,
             settings,
@@ -150,7 +160,7 @@ impl Images {
             layers,
             names,
             leases,
-            last_needed: LastNeeded::default(),
+            last_needed,
             read_only,
         }));
         if were_lost {
@@ -285,6 +295,7 @@ impl Images {
         let Some(known) = self.names().images().remove(&digest) else { return false };
         let is_its_source = known.source.is_none_or(|source| source.shares_repository(name));
         known.is_pulled && (is_its_source || !name.is_bare())
+            || known.pushed.iter().any(|pushed| pushed.shares_repository(name))
     }
 
     /// Whether the image `digest` is stored here, and no registry is known to have it under `name`.
@@ -307,12 +318,16 @@ impl Images {
 
     /// The record for a tag that a user sets now.
     pub(crate) fn by_user(&self) -> ByUser {
-        ByUser { at: self.settings().clock.as_ref().map(|clock| clock.now()), upload: None }
+        let Settings { clock, revisions, .. } = self.settings();
+        let revision = revisions.as_ref().map(|it| it.newest()).unwrap_or_default();
+        ByUser { at: clock.as_ref().map(|clock| clock.now()), revision, upload: None }
     }
 
-    /// When a user set the tag `name`, for example with a load or a build. `None` if a pull set the tag.
-    pub fn tagged_at(&self, name: &Reference) -> Option<Timestamp> {
-        self.names().by_user(name).at
+    /// The revision at which a user set the tag `name`, for example with a load or a build. `None` if a pull set
+    /// the tag.
+    pub fn tagged_at(&self, name: &Reference) -> Option<Revision> {
+        let by_user = self.names().by_user(name);
+        by_user.at.and(Some(by_user.revision))
     }
 
     /// Unpacks the image `digest`; layers that are already unpacked are reused. May be called concurrently.

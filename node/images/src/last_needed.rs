@@ -2,15 +2,32 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+use swarm_model::units::Timestamp;
 
 use crate::Digest;
 
 /// For each blob and layer, the time of the last collection that found it needed.
 #[derive(Debug, Default)]
-pub(crate) struct LastNeeded(Mutex<BTreeMap<Digest, SystemTime>>);
+pub(crate) struct LastNeeded {
+    times: Mutex<BTreeMap<Digest, SystemTime>>,
+    /// When this memory began.
+    start: Option<SystemTime>,
+}
 
 impl LastNeeded {
+    /// An empty memory that begins at `start`.
+    pub(crate) fn since(start: Option<Timestamp>) -> Self {
+        let start = start.map(|it| SystemTime::UNIX_EPOCH + Duration::from_millis(it.as_millis()));
+        Self { times: Mutex::default(), start }
+    }
+
+    /// Whether this memory began between `since` and `now`, so that any part may have been needed in that time.
+    pub(crate) fn has_gap(&self, now: SystemTime, since: SystemTime) -> bool {
+        self.start.is_some_and(|start| (since..=now).contains(&start))
+    }
+
     /// Records that `parts` are needed at `now`. Returns all parts that were needed at `since` or later, and
     /// forgets the others.
     pub(crate) fn update(
@@ -19,7 +36,7 @@ impl LastNeeded {
         now: SystemTime,
         since: SystemTime,
     ) -> Vec<Digest> {
-        let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
         times.extend(parts.iter().map(|part| (*part, now)));
         times.retain(|_part, time| *time >= since);
         times.keys().copied().collect()

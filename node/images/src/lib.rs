@@ -59,13 +59,13 @@ pub use config::{Healthcheck, ImageConfig};
 pub use digest::{Digest, Hasher, NoDigest};
 pub use error::{Error, Lack};
 pub use history::HistoryStep;
-pub use images::{Images, Root, Settings, Unpacked};
+pub use images::{Images, Revisions, Root, Settings, Unpacked};
 pub use manage::{Details, Removed, Summary};
 pub use platform::{Platform, machines_without};
 pub use pull::{BlobSizes, Chunks, Held, Progress, Pull, Pulled, Resolved, Source, Upstream};
 pub use push::{Push, Pushed, Report};
 pub use reference::Reference;
-pub use registry::{Credentials, Fence, Login, Mirrors, RegistrySettings};
+pub use registry::{Credentials, Fence, Login, Mirrors, OnRetry, RegistrySettings};
 pub use scrub::{Damage, Scrub, Scrubbed};
 #[cfg(any(test, feature = "testing"))]
 pub use signatures::FUZZ_TARGETS;

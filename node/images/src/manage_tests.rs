@@ -9,10 +9,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
+use swarm_model::clock::Clock;
+use swarm_model::meta::Revision;
+use swarm_model::units::Timestamp;
 
 use crate::testing::registry::Registry;
 use crate::testing::{Layout, Tar, gzip, images, settings};
-use crate::{Digest, Error, ImageConfig, Images, InUse, Pull, Reference, Settings, Tasks};
+use crate::{
+    Digest, Error, ImageConfig, Images, InUse, Pull, Reference, Revisions, Settings, Tasks,
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -64,6 +69,49 @@ fn count(dir: &Path) -> (usize, usize) {
 /// collected.
 fn later(dir: &Path) -> SystemTime {
     fs::metadata(dir.join("names")).unwrap().modified().unwrap() + 2 * HOUR
+}
+
+/// A node at revision 7, whose clock stands still.
+#[derive(Debug)]
+struct Stopped(SystemTime);
+
+impl Clock for Stopped {
+    fn now(&self) -> Timestamp {
+        Timestamp::default().after(self.0.duration_since(SystemTime::UNIX_EPOCH).unwrap())
+    }
+}
+
+impl Revisions for Stopped {
+    fn newest(&self) -> Revision {
+        Revision(7)
+    }
+}
+
+fn open_at(dir: &Path, now: SystemTime) -> Images {
+    let node = Arc::new(Stopped(now));
+    Images::open(dir, Settings { clock: Some(node.clone()), revisions: Some(node), ..settings() })
+        .unwrap()
+}
+
+#[test]
+fn a_tag_has_the_revision_of_its_node_whatever_the_clock_says() {
+    let dir = tempfile::tempdir().unwrap();
+    let images = open_at(dir.path(), SystemTime::UNIX_EPOCH);
+    two(&images);
+    assert_eq!(images.tagged_at(&name("one")), Some(Revision(7)));
+}
+
+#[test]
+fn unneeded_images_stay_for_an_hour_after_a_restart() {
+    let (dir, images) = images();
+    two(&images);
+    images.names().remove(&[name("one"), name("two")], &[]).unwrap();
+    drop(images);
+    let start = later(dir.path());
+    let images = open_at(dir.path(), start);
+    assert_eq!(images.collect(start + HOUR / 2).unwrap().count, 0);
+    images.collect(start + 2 * HOUR).unwrap();
+    assert_eq!(count(dir.path()).0, 0);
 }
 
 #[test]
@@ -128,6 +176,7 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
     images.tag(&there, &elsewhere).unwrap();
     images.push(&there, &crate::Push::default()).await.unwrap();
     assert!(!images.follows_registry(&elsewhere, one), "that registry may have an older image");
+    assert!(images.follows_registry(&there, one), "this registry has the image");
     images.remove(&elsewhere).unwrap();
     for uploads in [3, 3] {
         assert_eq!(images.push(&there, &crate::Push::default()).await.unwrap().digest, one);

@@ -64,7 +64,7 @@ fn is_received(before: &ByUser, after: &ByUser) -> bool {
 impl Images {
     /// Pushes the image `name` to its registry, under its tag. Blobs that the registry already has are not sent
     /// again. Platforms that this node lacks are fetched from the image's source, or else left out with a warning.
-    /// After the push, the image counts as pulled, unless it also has a name in another repository. The
+    /// After the push, the image counts as pulled, except under its names in other repositories. The
     /// name of a pulled image is looked up in the registry, which may have a newer image by then. A push to
     /// the registry that this node serves leaves the image a loaded one.
     ///
@@ -119,14 +119,16 @@ impl Images {
     /// Records that the registry of `name` has the image. No tag is set, because the tag may have moved to another
     /// image during the push.
     fn note_pushed(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
-        // Marking the image as pulled affects all its names. Do not mark the image if it also has a name in
-        // another repository, because that repository may not have the image. Bare names like `app:1` do not
-        // count.
+        // Marking the image as pulled affects all its names. Mark only this repository if the image has a name
+        // in another one, which may not have the image. Bare names like `app:1` do not count.
         let is_elsewhere = |(tag, image): (Reference, Digest)| {
             image == digest && !tag.is_bare() && !tag.shares_repository(name)
         };
-        if self.is_pulled(digest) || self.names().tags().into_iter().any(is_elsewhere) {
+        if self.is_pulled(digest) {
             return Ok(());
+        }
+        if self.names().tags().into_iter().any(is_elsewhere) {
+            return self.names().add_push(name, digest);
         }
         self.names().add(&[(Some(name.pinned(digest)), digest)], Way::Pulled)
     }
@@ -255,7 +257,8 @@ mod tests {
 
     #[test]
     fn only_an_upload_during_a_push_shows_that_this_node_is_the_registry() {
-        let tagged = |millis| ByUser { at: Some(Timestamp::from_millis(millis)), upload: None };
+        let tagged =
+            |millis| ByUser { at: Some(Timestamp::from_millis(millis)), ..ByUser::default() };
         let uploaded = |millis| ByUser { upload: "app:1".parse().ok(), ..tagged(millis) };
         assert!(is_received(&tagged(1), &uploaded(2)));
         assert!(is_received(&uploaded(1), &uploaded(2)));

@@ -176,8 +176,10 @@ impl Job<'_> {
             tries = if at.done > before { 0 } else { tries + 1 };
             match last {
                 Some(error) if tries >= TRIES_MAX || !is_passing(&error) => return Err(error),
-                _ => sleep(PAUSE * 2u32.pow(tries)).await,
+                Some(error) => self.how.on_retry.iter().for_each(|tell| tell(&error)),
+                None => {}
             }
+            sleep(PAUSE * 2u32.pow(tries)).await;
         }
     }
 

@@ -38,7 +38,7 @@ pub(crate) use source::{likely_holders, within_reach};
 
 use crate::capabilities::capable_in_history;
 use crate::manifest::{Descriptor, Document};
-use crate::registry::{Login, Retries, Session};
+use crate::registry::{Login, OnRetry, Retries, Session};
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, ImageConfig, Images, Platform, Reference};
 
@@ -56,6 +56,8 @@ pub struct Pull {
     pub own_name: String,
     /// Called with the progress of each blob. It must not block.
     pub progress: Option<Arc<dyn Fn(Progress) + Send + Sync>>,
+    /// Learns why the pull repeats a request.
+    pub on_retry: Option<OnRetry>,
     /// Whether the image is pulled to start a task. Such a pull succeeds without the blobs of layers that are
     /// already unpacked. Any other pull stores all blobs, so that the image can be saved and served.
     pub is_for_task: bool,
@@ -280,7 +282,8 @@ impl Images {
     }
 
     async fn job<'a>(&'a self, name: &'a Reference, how: &'a Pull) -> Result<Job<'a>, Error> {
-        let places = self.registries().places(name, &how.login).await?;
+        let mut places = self.registries().places(name, &how.login).await?;
+        places.iter_mut().for_each(|place| place.on_retry.clone_from(&how.on_retry));
         Ok(Job {
             images: self,
             name,

@@ -90,6 +90,26 @@ async fn concurrent_pulls_download_an_image_once() {
 }
 
 #[test(needs(ROOT))]
+async fn a_pull_tells_why_it_tries_again() {
+    let (layout, _digest, blob) = layout();
+    for status in [429, 500, 503] {
+        let asked = AtomicUsize::new(0);
+        let registry = Registry::new(&layout, move |request| {
+            let is_it = request.path.ends_with(&blob.to_string());
+            let is_first = is_it && asked.fetch_add(1, Ordering::Relaxed) == 0;
+            is_first.then(|| Reply::new(status, "").with("retry-after", "0"))
+        });
+        let ((_dir, images), told) = (node(), Arc::new(OnceLock::new()));
+        let own = told.clone();
+        let on_retry: OnRetry = Arc::new(move |error| drop(own.set(error.to_string())));
+        let how = Pull { on_retry: Some(on_retry), ..Pull::default() };
+        images.pull(&registry.name("v0"), &how).await.unwrap();
+        let address = registry.address.to_string();
+        assert!(told.get().is_some_and(|it| it.contains(&address)), "{status}: {told:?}");
+    }
+}
+
+#[test(needs(ROOT))]
 async fn an_interrupted_download_continues_from_its_end() {
     let (layout, digest, blob) = layout();
     for takes_ranges in [true, false] {

@@ -6,7 +6,6 @@ mod challenge;
 mod client;
 mod credentials;
 mod download;
-mod fence;
 mod fetch;
 mod helper;
 mod known_manifests;
@@ -41,12 +40,13 @@ use self::mirrors::Endpoint;
 use crate::{Error, Reference};
 
 pub use credentials::{Credentials, Login};
-pub use fence::Fence;
 pub(crate) use known_manifests::KnownManifests;
 pub use mirrors::Mirrors;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use referrers::next_query;
+pub use session::OnRetry;
 pub(crate) use session::{Retries, Session};
+pub use swarm_web::fence::Fence;
 
 /// Settings for connections to registries.
 #[derive(Debug, Clone)]
@@ -62,7 +62,7 @@ pub struct RegistrySettings {
     pub proxies: Proxies,
     /// Maximum time without data from a registry.
     pub patience: Duration,
-    /// Limits the addresses of registries, token servers, redirects and downloads.
+    /// Limits the addresses of registries, token servers, redirects and downloads. Mirrors are exempt.
     pub fence: Option<Arc<dyn Fence>>,
 }
 
@@ -182,6 +182,7 @@ impl Registries {
             actions,
             logins: Logins::new(login, registry, config, self.settings.patience),
             retries: Retries::TRANSFER,
+            on_retry: None,
         })
     }
 

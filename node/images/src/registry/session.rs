@@ -43,6 +43,9 @@ impl Retries {
     pub(crate) const LOOKUP: Self = Self { count: 2, delay: Duration::from_secs(1) };
 }
 
+/// Called with each failure after which a request is repeated. It must not block.
+pub type OnRetry = Arc<dyn Fn(&Error) + Send + Sync>;
+
 /// A request.
 pub(super) struct Asked<'a> {
     pub(super) method: Method,
@@ -69,6 +72,7 @@ pub(crate) struct Session {
     pub(super) actions: &'static str,
     pub(super) logins: Logins,
     pub(crate) retries: Retries,
+    pub(crate) on_retry: Option<OnRetry>,
 }
 
 impl Session {
@@ -153,10 +157,12 @@ impl Session {
                     if !may_retry {
                         return Err(error);
                     }
+                    self.on_retry.iter().for_each(|tell| tell(&error));
                     retries += 1;
                 }
                 StatusCode::SERVICE_UNAVAILABLE if may_retry && delay <= self.retries.delay => {
                     drop(answer);
+                    self.on_retry.iter().for_each(|tell| tell(&self.odd(status.to_string())));
                     sleep(delay).await;
                     retries += 1;
                 }

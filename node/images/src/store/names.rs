@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use swarm_model::meta::Revision;
 use swarm_model::ordering::IntoMap as _;
 use swarm_model::units::Timestamp;
 use swarm_state::store::Error::Damaged;
@@ -45,6 +46,8 @@ pub(crate) enum Way {
 pub(crate) struct ByUser {
     /// The time, by the clock of this node.
     pub(crate) at: Option<Timestamp>,
+    /// The cluster's revision at that time, as this node knew it; 0 if it is unknown.
+    pub(crate) revision: Revision,
     /// If an upload to this node set the tag: the first name of that upload.
     pub(crate) upload: Option<Reference>,
 }
@@ -67,6 +70,9 @@ pub(crate) struct Known {
     pub(crate) source: Option<Reference>,
     /// Whether the image came from a registry or another node, or was pushed after it was loaded here.
     pub(crate) is_pulled: bool,
+    /// If the image counts as loaded: the names under which it was pushed since it was loaded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) pushed: Vec<Reference>,
 }
 
 /// Tags and known images, and a signal for each addition of images.
@@ -206,7 +212,9 @@ impl Names {
                 Way::Copied => known.is_none_or(|known| known.is_pulled),
                 Way::Loaded(_) => false,
             };
-            writes.push(put(image_key(*digest), &Known { source, is_pulled }));
+            let pushed = known.filter(|_| way == Way::Copied).map(|known| known.pushed.clone());
+            let known = Known { source, is_pulled, pushed: pushed.unwrap_or_default() };
+            writes.push(put(image_key(*digest), &known));
             if let Some(tag) = name.as_ref().filter(|name| name.digest().is_none()) {
                 let by_user = match &way {
                     Way::Loaded(by_user) => by_user.clone(),
@@ -220,6 +228,14 @@ impl Names {
         self.table.apply_durably(&writes)?;
         self.added.notify_one();
         Ok(())
+    }
+
+    /// Records durably that the repository of `name` has the loaded image `digest`.
+    pub(crate) fn add_push(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
+        let Some(mut known) = self.images().remove(&digest) else { return Ok(()) };
+        known.pushed.retain(|earlier| !earlier.shares_repository(name));
+        known.pushed.push(name.clone());
+        Ok(self.table.apply_durably(&[put(image_key(digest), &known)])?)
     }
 
     /// Waits until images have been added since the last call.
@@ -306,7 +322,7 @@ mod tests {
         let (names, _were_lost) = Names::open(dir.path(), false).unwrap();
         let name: Reference = "host:5000/app:1".parse().unwrap();
         let (own, other) = (Digest::of(b"own"), Digest::of(b"other"));
-        let by_user = ByUser { at: Some(Timestamp::from_millis(7)), upload: None };
+        let by_user = ByUser { at: Some(Timestamp::from_millis(7)), ..ByUser::default() };
         names.add(&[(Some(name.clone()), own)], Way::Loaded(by_user.clone())).unwrap();
         names.add(&[(Some(name.clone()), own)], Way::Pulled).unwrap();
         assert_eq!(names.by_user(&name), by_user);

@@ -10,10 +10,10 @@ use swarm_model::amendment::Amendment;
 use swarm_model::history::SpecRecord;
 use swarm_model::id::TaskId;
 use swarm_model::inputs::PullPolicy;
+use swarm_model::meta::Version;
 use swarm_model::namespace::Namespace;
 use swarm_model::secret::{ANY_REGISTRY, SecretSpec};
 use swarm_model::service::{Service, ServiceSpec};
-use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use tokio::time::timeout;
 
@@ -264,13 +264,13 @@ fn running_in(view: &View, service: &Service, name: &Reference) -> Option<Runnin
     let history = view.histories.get(&service.id);
     let since = history.and_then(|history| pinned_since(history.records(), name, digest));
     // A service has no history before its first update.
-    Some(Running { digest, since: since.unwrap_or(service.meta.created_at) })
+    Some(Running { digest, since: since.unwrap_or(service.template_version) })
 }
 
-/// The time of the last change in `records` that gave the image `name` its current `digest`.
-fn pinned_since(records: &[SpecRecord], name: &Reference, digest: Digest) -> Option<Timestamp> {
+/// The version of the last change in `records` that gave the image `name` its current `digest`.
+fn pinned_since(records: &[SpecRecord], name: &Reference, digest: Digest) -> Option<Version> {
     let same = records.iter().rev().take_while(|it| pinned_in(&it.spec, name) == Some(digest));
-    same.map(|record| record.at).min()
+    same.map(|record| record.version).min()
 }
 
 /// The digest that `spec` has for the image `name`.
@@ -331,9 +331,9 @@ mod tests {
     use swarm_model::container::ContainerSpec;
     use swarm_model::fuzz::sample;
     use swarm_model::history::Cause;
-    use swarm_model::meta::Version;
     use swarm_model::runtime::RuntimeSpec;
     use swarm_model::service::ServiceMode;
+    use swarm_model::units::Timestamp;
 
     use super::*;
 
@@ -364,7 +364,7 @@ mod tests {
             cause: Cause::Updated,
             proven: false,
         });
-        assert_eq!(pinned_since(&records, &name, one), Some(Timestamp::from_millis(3)));
+        assert_eq!(pinned_since(&records, &name, one), Some(Version(3)));
     }
 
     #[test]
