@@ -157,6 +157,26 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
 }
 
 #[test]
+async fn start_changes_the_settings_of_a_node_and_keeps_its_tasks() -> Result<()> {
+    let machine = Machine::start().await?;
+    let run = async |line: &str| {
+        machine.run(&machine.program, &line.split(' ').collect::<Vec<_>>()).await?.ok()
+    };
+    run("service create --name web --runtime process -- /bin/sleep 20000").await?;
+    let task = machine.task().await?;
+    run("start --name first").await?;
+    let info = machine.info().await?;
+    ensure!(info.hostname == "first" && machine.task().await? == task, "{info:?}");
+    run("start --name first").await?;
+    ensure!(machine.info().await?.daemon_pid == info.daemon_pid, "a needless restart");
+
+    processes::kill_all(&machine.data_dir)?;
+    run("start --name second").await?;
+    assert_eq!(machine.info().await?.hostname, "second");
+    Ok(())
+}
+
+#[test]
 async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result<()> {
     let machine = Machine::start().await?;
     let refused = machine.run(&swarm()?, &["upgrade", "/bin/true"]).await?;

@@ -231,6 +231,14 @@ pub(crate) fn restart(data_dir: &Path) -> Result<(), Failure> {
     systemctl(&["restart", &unit_name(data_dir)])
 }
 
+/// Stops the node's daemon.
+///
+/// # Errors
+/// The message of systemctl.
+pub(crate) fn stop(data_dir: &Path) -> Result<(), Failure> {
+    systemctl(&["stop", &unit_name(data_dir)])
+}
+
 /// Keeps systemd from restarting the daemon of a data directory. The caller may be that daemon. The unit stays
 /// enabled.
 pub(crate) fn give_up(data_dir: &Path) {

@@ -35,7 +35,7 @@ pub(crate) struct NodeOptions {
 }
 
 /// Options for a node's name, its engine labels, and the resources that it offers besides CPU and memory.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct OfferOptions {
     /// Name of the node instead of the machine's host name
     #[arg(long = "name", value_name = "NAME")]

@@ -16,7 +16,7 @@ use crate::args::Global;
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 use crate::hosting::daemon_log;
-use crate::hosting::upgrade::{self, Asker, Begun, LEEWAY, Record, Step};
+use crate::hosting::upgrade::{self, Asker, Begun, LEEWAY, Programs, Record, Step};
 use crate::interrupt;
 use crate::output::progress::Progress;
 use crate::output::{line, warning};
@@ -146,6 +146,9 @@ fn conclude(record: &Record) -> Result<(), Failure> {
         Step::Restored(reason) => Err(Failure::failed(format!(
             "version {to} does not work on this node: {reason}. Version {from} runs again"
         ))),
+        Step::Done if Programs::of(program).has_gone_back() => {
+            line(&format!("This node runs version {to}."))
+        }
         Step::Done | Step::Replace | Step::Rejoin | Step::Restore(_) => line(&format!(
             "This node runs version {to}. Version {from} stays in {}.old.",
             program.display()

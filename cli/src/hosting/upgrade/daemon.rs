@@ -32,7 +32,7 @@ pub(super) fn is_ours(data_dir: &Path, pid: u32) -> bool {
 
 /// The data directory as spelled on its daemon's command line. The name of the systemd unit depends on this
 /// spelling.
-pub(super) fn spelling(data_dir: &Path, pid: u32) -> PathBuf {
+pub(crate) fn spelling(data_dir: &Path, pid: u32) -> PathBuf {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     let spelled = pid.and_then(|pid| spelling_in(&words(pid), data_dir));
     spelled.unwrap_or_else(|| data_dir.to_owned())
@@ -48,12 +48,12 @@ fn spelling_in(words: &[Vec<u8>], data_dir: &Path) -> Option<PathBuf> {
 ///
 /// # Errors
 /// When the new daemon cannot be started.
-pub(super) async fn restart(program: &Path, data_dir: &Path) -> Result<Daemon, Failure> {
+pub(crate) async fn restart(program: &Path, data_dir: &Path) -> Result<Daemon, Failure> {
     if systemd::has_unit(data_dir) {
         renew_unit(program, data_dir).await;
         return systemd::restart(data_dir).map(|()| Daemon::Unit);
     }
-    stop(data_dir).await;
+    stop(data_dir).await?;
     launch::start_process(program, data_dir).map(Daemon::Process)
 }
 
@@ -69,13 +69,20 @@ async fn renew_unit(program: &Path, data_dir: &Path) {
     }
 }
 
-async fn stop(data_dir: &Path) {
+/// Stops the daemon of a data directory. Its tasks keep running.
+///
+/// # Errors
+/// The message of systemctl.
+pub(crate) async fn stop(data_dir: &Path) -> Result<(), Failure> {
+    if systemd::has_unit(data_dir) {
+        return systemd::stop(data_dir);
+    }
     let end = Instant::now() + STOP_WITHIN;
     let mut signal = Signal::TERM;
     loop {
         let running = running(data_dir);
         if running.is_empty() {
-            return;
+            return Ok(());
         }
         // Send SIGTERM once. After the deadline, send SIGKILL until the processes are gone.
         if signal == Signal::TERM || Instant::now() >= end {

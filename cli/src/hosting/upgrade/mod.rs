@@ -16,6 +16,9 @@ mod signature;
 mod start;
 mod trial;
 
+pub(crate) use daemon::{restart, spelling, stop};
+pub(crate) use probe::program;
+pub(crate) use programs::Programs;
 pub(crate) use record::{Record, Step};
 pub(crate) use remote::RemoteUpgrade;
 pub(crate) use signature::Parts;

@@ -21,7 +21,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// When the program cannot be determined, or neither systemd nor a command like `swarm init` started the daemon.
-pub(super) fn program(daemon: u32, data_dir: &Path) -> Result<(PathBuf, PathBuf), Failure> {
+pub(crate) fn program(daemon: u32, data_dir: &Path) -> Result<(PathBuf, PathBuf), Failure> {
     let running = PathBuf::from(format!("/proc/{daemon}/exe"));
     let found = fs::read_link(&running).map_err(|error| {
         Failure::failed(format!(
@@ -31,7 +31,7 @@ pub(super) fn program(daemon: u32, data_dir: &Path) -> Result<(PathBuf, PathBuf)
     if !is_ours(data_dir, daemon) {
         let message = format!(
             "neither systemd nor `swarm init` started the node's daemon (process {daemon}), so it cannot be \
-             restarted: replace {} and restart it as you started it",
+             restarted: restart {} as you started it, with the new program or options",
             found.display()
         );
         return Err(Failure::new(Exit::Conflict, message));

@@ -8,6 +8,8 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use swarm_node::remote::upgrade::digest;
+
 /// Only the owner may write to a program. Everyone may execute it.
 const MODE: u32 = 0o755;
 
@@ -106,12 +108,22 @@ impl Programs {
         rename(&draft, &self.program)
     }
 
-    /// Cleans up after an upgrade that is complete.
+    /// Whether a complete upgrade has installed the program that was `old` before. Valid before and after
+    /// [`Self::commit`].
+    pub(crate) fn has_gone_back(&self) -> bool {
+        is_equal(&self.older, &self.program) || is_equal(&self.old, &self.program)
+    }
+
+    /// Cleans up after an upgrade that is complete. After a downgrade to `old`, that file gets its content back,
+    /// so that a repeated downgrade does not install the newer program.
     ///
     /// # Errors
     /// Disk errors.
     pub(crate) fn commit(&self) -> io::Result<()> {
         swarm_file::remove_if_exists(&self.helper)?;
+        if is_equal(&self.older, &self.program) {
+            rename(&self.older, &self.old)?;
+        }
         swarm_file::remove_if_exists(&self.older)
     }
 
@@ -135,6 +147,12 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
         (Ok(one), Ok(other)) => (one.dev(), one.ino()) == (other.dev(), other.ino()),
         (Err(_), _) | (_, Err(_)) => false,
     }
+}
+
+/// Whether the two files exist, and have the same content.
+fn is_equal(one: &Path, other: &Path) -> bool {
+    let size = |path| fs::metadata(path).map(|it| it.len()).ok();
+    size(one) == size(other) && digest(one).is_ok_and(|it| digest(other).is_ok_and(|own| own == it))
 }
 
 /// Gives a program a second name. Uses a hard link, which needs no space, or a copy if the file system has no hard
@@ -249,6 +267,25 @@ mod tests {
             machine.programs.replace().unwrap();
             assert_eq!(fs::read_to_string(&next).unwrap(), "two");
         }
+    }
+
+    #[test]
+    fn a_repeated_downgrade_installs_the_same_program() {
+        let machine = machine();
+        let programs = &machine.programs;
+        fs::write(&programs.old, "zero").unwrap();
+        for _downgrade in 0..2 {
+            programs.prepare(&programs.old, &programs.program).unwrap();
+            programs.replace().unwrap();
+            assert!(programs.has_gone_back());
+            programs.commit().unwrap();
+            machine.check("zero", "zero");
+        }
+        machine.prepare();
+        programs.replace().unwrap();
+        programs.commit().unwrap();
+        machine.check("two", "zero");
+        assert!(!programs.has_gone_back());
     }
 
     #[test]

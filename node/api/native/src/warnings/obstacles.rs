@@ -56,7 +56,7 @@ fn obstacle(view: &View, service: &Service) -> Option<String> {
             Some(class) => format!("--device {class}=PATH"),
             None => format!("--generic-resource {kind}=N"),
         };
-        return Some(format!("no node offers {kind}: start a node with `swarm daemon {option}`"));
+        return Some(format!("no node offers {kind}: run `swarm start {option}` on a node"));
     }
     let mut fitting = fitting.filter(|node| node.description.resources.covers(reserved)).peekable();
     if fitting.peek().is_none() {
