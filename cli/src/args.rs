@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use clap::{Parser, Subcommand};
 
 use crate::commands;
+use crate::commands::service::LogOptions;
 pub(crate) use crate::global::Global;
 use crate::help::Grouped as _;
 
@@ -49,6 +50,15 @@ impl Cli {
             Err(error) if error.use_stderr() => error,
             parsed => return parsed,
         };
+        // As in Docker, `logs -n 5` is `--tail`. Any value that `--tail` refuses is a namespace.
+        let after_logs = words.iter().position(|word| word == "logs").unwrap_or(words.len());
+        let is_namespace = |pair: &[OsString]| {
+            pair[0] == "-n" && pair[1].to_str().is_some_and(|it| !LogOptions::is_tail(it))
+        };
+        if let Some(at) = words[after_logs..].windows(2).position(is_namespace) {
+            words[after_logs + at] = "--namespace".into();
+            return Self::from_words(words);
+        }
         // `volume backup VOLUME` is short for `volume backup now VOLUME`, also if the volume is named like a verb.
         let mut rest = words.iter().enumerate().skip_while(|(_, word)| *word != "volume");
         let Some((at, _)) = rest.find(|(_, word)| *word == "backup") else { return Err(error) };
@@ -171,11 +181,15 @@ mod tests {
             ("-n shop service logs -n 5 web", Some("shop")),
             ("stack logs -n 5 --namespace shop web", Some("shop")),
             ("service logs -n 5 web", None),
+            ("service logs web -n shop", Some("shop")),
+            ("stack logs -n 5 -n shop web", Some("shop")),
+            ("stack logs -n all web", None),
             ("exec web head -n 5", None),
             ("service create --name a image head -n 5", None),
             ("service create --name a image -n 5", None),
         ] {
-            let cli = Cli::try_parse_from(format!("swarm {line}").split(' ')).expect(line);
+            let words = format!("swarm {line}").split(' ').map(OsString::from).collect();
+            let cli = Cli::from_words(words).expect(line);
             let namespace = cli.global.namespace().expect(line).map(|it| it.to_string());
             assert_eq!(namespace.as_deref(), want, "{line}");
         }

@@ -100,10 +100,7 @@ fn refusal(words: &[String]) -> Option<String> {
         | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => true,
         _ => words.iter().any(is_open) || error.to_string().contains("none was supplied"),
     };
-    let is_misplaced = error.to_string().contains("'--tail");
-    let text = error.to_string();
-    (!is_excused || is_misplaced && words.contains(&"-n".to_owned()))
-        .then(|| text.lines().next().unwrap_or_default().to_owned())
+    (!is_excused).then(|| error.to_string().lines().next().unwrap_or_default().to_owned())
 }
 
 /// The commands that the texts of a Rust file advise. `X` stands for each value that the program fills in.
@@ -249,5 +246,5 @@ fn an_unknown_command_is_noticed() {
     assert!(!wrong("service create --name web --runtime process -- /bin/x --unknown"));
     assert!(!wrong("exec -it web.1 sh --unknown | grep --unknown"));
     assert!(wrong("service make") && wrong("service create --nam web") && wrong("node ls -x"));
-    assert!(refusal(&words("service logs X -n X")).is_some(), "-n is --tail here");
+    assert!(refusal(&words("service logs web --tail some")).is_some());
 }

@@ -98,6 +98,13 @@ fn tail(text: &str) -> Result<Tail, String> {
     text.parse().map(Tail::Last).map_err(|_nan| format!("\"{text}\" is not a number or \"all\""))
 }
 
+impl LogOptions {
+    /// Whether `text` is a value of `--tail`.
+    pub(crate) fn is_tail(text: &str) -> bool {
+        tail(text).is_ok()
+    }
+}
+
 /// The lines as they arrive.
 type Entries = BoxStream<'static, Result<LogEntry, Failure>>;
 
