@@ -13,6 +13,8 @@ use crate::exit::{Exit, Failure};
 use crate::output::{line, note, warning};
 
 const VARIABLES: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+/// The third part of a temporary key. Scheduled backups would outlast such a key.
+const TOKEN: &str = "AWS_SESSION_TOKEN";
 
 #[derive(Debug, Args)]
 pub(crate) struct S3Options {
@@ -56,16 +58,25 @@ impl S3Options {
     /// # Errors
     /// When the file cannot be read, or lacks one of them.
     pub(crate) fn credentials(&self) -> Result<Option<(String, String)>, Failure> {
+        let (key, has_token) = self.given()?;
+        if has_token {
+            warning(&format!("{TOKEN} is ignored, so a temporary key fails: use a permanent one"));
+        }
+        Ok(key)
+    }
+
+    /// The credentials, and whether a session token comes with them.
+    fn given(&self) -> Result<(Option<(String, String)>, bool), Failure> {
         let Some(path) = &self.s3_credentials_file else {
             let [id, key] = VARIABLES.map(|it| std::env::var(it).ok());
-            return Ok(id.zip(key));
+            return Ok((id.zip(key), std::env::var(TOKEN).is_ok_and(|it| !it.is_empty())));
         };
         let text = read(path)?;
         let [id, key] = VARIABLES.map(|name| {
             value(&text, name)
                 .map_err(|why| Failure::usage(format!("{} {why}", text_file::name(path))))
         });
-        Ok(Some((id?, key?)))
+        Ok((Some((id?, key?)), value(&text, TOKEN).is_ok()))
     }
 }
 
@@ -182,6 +193,18 @@ mod tests {
         }
         for text in ["", "KEY=", "[test]\nkey=a\n[default]\nkey=b"] {
             assert!(value(text, "KEY").is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_session_token_is_noticed() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let s3_credentials_file = Some(file.path().to_owned());
+        let options = S3Options { endpoint: None, region: None, s3_credentials_file };
+        for (more, expected) in [("", false), ("aws_session_token = c", true)] {
+            let text = format!("aws_access_key_id = a\naws_secret_access_key = b\n{more}");
+            std::fs::write(file.path(), text).unwrap();
+            assert_eq!(options.given().unwrap().1, expected);
         }
     }
 }
