@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use swarm_model::access::{ADMIN, Access, Credential, Grantee, Rule};
+use swarm_model::access::{ADMIN, Access, AccountName, Credential, Grantee, Rule};
 use swarm_model::actor::{Signed, User};
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::id::NodeId;
@@ -228,6 +228,20 @@ impl Rights {
             .and_then(|it| it.namespace.as_ref())
             .or(self.home.as_ref())
             .or_else(|| self.granted.only_place())
+    }
+
+    /// The tenant of a service account, or the one in which a user has got its first grants and still has some.
+    /// Neither a credential nor a grant by another tenant changes it.
+    pub fn home_tenant(&self) -> Option<Namespace> {
+        let account = self.caller.to_string().parse::<AccountName>().ok();
+        let has_grants = |home: &_| self.granted.0.iter().any(|it| it.0.as_ref() == Some(home));
+        let home = account.and_then(|it| it.namespace).or(self.home.clone().filter(has_grants));
+        home.filter(|it| self.tenant(Some(it)).is_some())
+    }
+
+    /// Whether the caller has no grant.
+    pub fn is_empty(&self) -> bool {
+        self.granted.0.is_empty()
     }
 
     /// The rules that apply in `namespace`; for `None`, those that apply in the whole cluster.

@@ -1,4 +1,4 @@
-//! Limits how much of a node's API one party takes. A party is a user, or all service accounts of a namespace.
+//! Limits the open requests and the writes of one client: a user, or all service accounts of a namespace.
 //! Administrators and the users of the socket have no limits.
 
 use std::collections::BTreeMap;
@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::Pass;
 
-/// Open requests, streams and sessions of one party.
+/// Open requests, streams and sessions of one client.
 const OPEN_MAX: usize = 128;
-/// Open watches of one party, in addition. A controller keeps one for each kind that it reads.
+/// Open watches of one client, in addition. A controller keeps one for each kind that it reads.
 const WATCHES_MAX: usize = 384;
-/// A party makes 50 writes a second, after a burst of 250.
+/// A client makes 50 writes a second, after a burst of 250.
 const WRITE_COST: Duration = Duration::from_millis(20);
 const BURST: Duration = Duration::from_secs(5);
 
@@ -33,8 +33,17 @@ struct Share {
 pub struct Seat(#[expect(dead_code, reason = "dropping is its use")] OwnedSemaphorePermit);
 
 impl Pass {
-    /// The party whose limits apply to the caller; `None` if it has no limits.
+    /// The clients that share the caller's part of the node's memory and threads; `None` if it has no limits.
     pub fn party(&self) -> Option<String> {
+        let client = self.client()?;
+        Some(match self.rights().home_tenant() {
+            Some(tenant) => format!("the tenant {tenant}"),
+            None if self.rights().is_empty() => "the group of accounts without grants".to_owned(),
+            None => client,
+        })
+    }
+
+    fn client(&self) -> Option<String> {
         if !self.caller().is_named() || self.rights().is_admin() {
             return None;
         }
@@ -44,9 +53,9 @@ impl Pass {
     }
 
     fn share<T>(&self, act: impl FnOnce(&mut Share, Instant) -> T) -> Option<T> {
-        let (party, shares, now) = (self.party()?, self.shared::<Shares>(), Instant::now());
+        let (client, shares, now) = (self.client()?, self.shared::<Shares>(), Instant::now());
         let mut all = shares.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !all.contains_key(&party) {
+        if !all.contains_key(&client) {
             all.retain(|_, it| {
                 it.due > now
                     || it.open.available_permits() < OPEN_MAX
@@ -58,7 +67,7 @@ impl Pass {
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             due: now,
         };
-        Some(act(all.entry(party).or_insert_with(new), now))
+        Some(act(all.entry(client).or_insert_with(new), now))
     }
 
     /// A seat for a request, unless the caller has no limit.

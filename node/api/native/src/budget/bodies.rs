@@ -10,11 +10,11 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Frame, SizeHint};
 use swarm_manifest::weight::Weight;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::request::{Budget, FREE_BYTES, PATIENCE, check, reserve, step_aside};
 use super::shares::{Permit, Share, lock};
@@ -22,6 +22,8 @@ use crate::errors::ApiError;
 
 /// Time limit for receiving a body.
 const ARRIVAL: Duration = Duration::from_secs(30);
+/// A body that holds room may begin this late. The rest of the time is spread over its bytes.
+const HEAD_START: Duration = Duration::from_secs(5);
 /// An administrator's body up to this size is not weighed.
 const TINY_BYTES: usize = 2 << 10;
 /// A larger body is weighed on another thread.
@@ -42,10 +44,10 @@ pub(crate) async fn receive(body: Body, most: usize) -> Result<Bytes, ApiError> 
     if body.size_hint().lower() > most as u64 {
         return Err(too_large(most));
     }
-    let Some(budget) = Budget::current() else { return collect(body, most).await };
+    let Some(budget) = Budget::current() else { return collect(body, most, None).await };
     let whole = match &budget.limited {
         Some(share) => Box::pin(collect_counted(&budget, share, body, most)).await?,
-        None => collect(body, most).await?,
+        None => collect(body, most, None).await?,
     };
     if whole.len() > SCAN_BYTES {
         step_aside().await;
@@ -62,17 +64,27 @@ fn too_large(most: usize) -> ApiError {
     ApiError::too_large(format!("the request's body is over the limit of {most} bytes"))
 }
 
-async fn collect(body: Body, most: usize) -> Result<Bytes, ApiError> {
-    match timeout(ARRIVAL, Limited::new(body, most).collect()).await {
-        Ok(Ok(whole)) => Ok(whole.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large(most)),
-        Ok(Err(error)) => {
-            Err(ApiError::invalid(format!("the request's body is incomplete: {error}")))
+/// Receives a body into one buffer, since its pieces may be tiny. A body for which `room` bytes are held has to
+/// keep the pace that fills them in time.
+async fn collect(mut body: Body, most: usize, room: Option<usize>) -> Result<Bytes, ApiError> {
+    let announced = body.size_hint().lower().try_into().unwrap_or(most);
+    let (began, mut whole) = (Instant::now(), Vec::with_capacity(announced));
+    loop {
+        let done = room.map_or(1.0, |room| whole.len() as f64 / room as f64);
+        let due = HEAD_START + (ARRIVAL - HEAD_START).mul_f64(done);
+        let Ok(frame) = timeout_at(began + due, body.frame()).await else {
+            let most = ARRIVAL.as_secs();
+            let why = format!("the request's body is too slow to arrive within {most} s");
+            return Err(ApiError::too_slow(why));
+        };
+        let incomplete =
+            |why| ApiError::invalid(format!("the request's body is incomplete: {why}"));
+        let Some(frame) = frame.transpose().map_err(incomplete)? else { return Ok(whole.into()) };
+        let piece = frame.into_data().unwrap_or_default();
+        if whole.len() + piece.len() > most {
+            return Err(too_large(most));
         }
-        Err(_elapsed) => {
-            let waited = ARRIVAL.as_secs();
-            Err(ApiError::too_slow(format!("the request's body did not arrive within {waited} s")))
-        }
+        whole.extend_from_slice(&piece);
     }
 }
 
@@ -85,13 +97,15 @@ async fn collect_counted(
 ) -> Result<Bytes, ApiError> {
     let size = body.size_hint().upper().and_then(|it| it.try_into().ok()).unwrap_or(most);
     let turn = async {
-        let room = share.bodies.take(size >> 10).await;
+        let room = share.take(&share.bodies, size >> 10).await;
         sleep(share.debt(Instant::now()).saturating_sub(BURST)).await;
         lock(&budget.held).body = room;
     };
     budget.is_receiving.store(true, Relaxed);
-    let whole = if size <= FREE_BYTES || timeout(PATIENCE, budget.queued(turn)).await.is_ok() {
-        collect(body, most).await
+    let whole = if size <= FREE_BYTES {
+        collect(body, most, None).await
+    } else if timeout(PATIENCE, budget.queued(turn)).await.is_ok() {
+        collect(body, most, Some(size)).await
     } else {
         Err(budget.crowded(&format!("{} MiB of open request bodies", share.bodies.size >> 10)))
     };
@@ -147,7 +161,9 @@ impl hyper::body::Body for Document {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(context);
         let count = |bytes: Bytes| {
-            self.share.unsent.fetch_add(bytes.len(), Relaxed);
+            for unsent in &self.share.unsent {
+                unsent.fetch_add(bytes.len(), Relaxed);
+            }
             Bytes::from_owner(Unsent(bytes, self.share.clone()))
         };
         polled.map_ok(|frame| frame.map_data(count))
@@ -169,6 +185,8 @@ impl AsRef<[u8]> for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        self.1.unsent.fetch_sub(self.0.len(), Relaxed);
+        for unsent in &self.1.unsent {
+            unsent.fetch_sub(self.0.len(), Relaxed);
+        }
     }
 }

@@ -8,15 +8,19 @@ use swarm_model::resource::ResourceKey;
 
 use crate::errors::ApiError;
 
-/// A limit for [`Weight::structure`], in MiB.
+/// The limits of a [`Weight`], in MiB.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Limit(usize);
+pub(crate) struct Limit {
+    structure: usize,
+    /// Aliases make the text larger than its body.
+    text: usize,
+}
 
 impl Limit {
     /// The limit of most callers.
-    pub(super) const LEAST: Self = Self(12);
+    pub(super) const LEAST: Self = Self { structure: 12, text: 16 };
     /// The limit of a caller who may create CustomResourceDefinitions, which are the largest real objects.
-    const TRUSTED: Self = Self(128);
+    const TRUSTED: Self = Self { structure: 128, text: 96 };
 
     pub(crate) fn of(pass: &Pass) -> Self {
         let define = Action::on_key(CREATE, &ResourceKey::new("CustomResourceDefinition", "", ""));
@@ -28,12 +32,16 @@ impl Limit {
     }
 
     pub(crate) fn check(self, weight: Weight) -> Result<(), ApiError> {
-        let (Weight { values, maps, .. }, Self(most)) = (weight, self);
-        if weight.structure() <= most << 20 {
+        let (Weight { values, maps, text }, most) = (weight, self.structure);
+        let why = if weight.structure() > most << 20 {
+            format!(
+                "{values} values, {maps} of them maps, take more memory than the limit of {most} MiB"
+            )
+        } else if text > self.text << 20 {
+            format!("with its aliases, the text is over the limit of {} MiB", self.text)
+        } else {
             return Ok(());
-        }
-        Err(ApiError::too_large(format!(
-            "{values} values, {maps} of them maps, take more memory than the limit of {most} MiB"
-        )))
+        };
+        Err(ApiError::too_large(why))
     }
 }

@@ -11,4 +11,4 @@ mod shares;
 
 pub(crate) use bodies::receive;
 pub(crate) use limit::Limit;
-pub(crate) use request::{Budget, adopt, check, compute, reserve, step_aside, waited};
+pub(crate) use request::{Budget, adopt, check, compute, reserve, search_turn, step_aside, waited};

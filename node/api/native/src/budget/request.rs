@@ -19,7 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::limit::Limit;
-use super::shares::{Permit, Share, Shares, lock};
+use super::shares::{Permit, Share, Shares, UNSENT_MAX, lock};
 use crate::errors::ApiError;
 
 /// A request up to this weight reserves nothing. The limit of open requests bounds the sum.
@@ -30,8 +30,6 @@ const INLINE_BYTES: usize = 256 << 10;
 const COPIES: usize = 6;
 /// After a request of this weight or time, free memory returns to the kernel.
 const LARGE: (usize, Duration) = (1 << 20, Duration::from_millis(20));
-/// The bytes of responses that the clients of a party may leave unread.
-const UNSENT_MAX: usize = 32 << 20;
 
 /// A shorter poll is free.
 const SLOW: Duration = Duration::from_millis(1);
@@ -135,7 +133,8 @@ impl Budget {
 
     /// Runs `work` on a thread of the party. It goes on if the client leaves, so it owns the permit.
     async fn in_thread<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let thread = self.queued(self.share().threads.take(1)).await;
+        let share = self.share();
+        let thread = self.queued(share.take(&share.threads, 1)).await;
         let work = Changes::carried(work);
         let whole = move || {
             let _thread = thread;
@@ -146,12 +145,12 @@ impl Budget {
 
     /// The refusal of a request for which the party has no room.
     pub(super) fn crowded(&self, limit: &str) -> ApiError {
-        let caller = self.pass.caller();
-        ApiError::too_many(format!("{caller} has reached the limit of {limit}: try again"))
+        let party = self.pass.party().unwrap_or_default();
+        ApiError::too_many(format!("{party} has reached the limit of {limit}: try again"))
     }
 
     pub(super) fn check_unsent(&self) -> Result<(), ApiError> {
-        match self.limited.as_ref().is_some_and(|it| it.unsent.load(Relaxed) > UNSENT_MAX) {
+        match self.limited.as_ref().is_some_and(|it| it.is_congested()) {
             true => Err(self.crowded(&format!("{} MiB of unread responses", UNSENT_MAX >> 20))),
             false => Ok(()),
         }
@@ -170,7 +169,7 @@ impl Budget {
             held.weight
         };
         let (share, is_limited) = (self.share(), self.limited.is_some());
-        let memory = self.queued(share.memory.take((COPIES * weight) >> 10));
+        let memory = self.queued(share.take(&share.memory, (COPIES * weight) >> 10));
         match timeout(if is_limited { patience } else { COURTESY }, memory).await {
             Ok(memory) => lock(&self.held).memory = memory,
             Err(_late) if !is_limited => {}
@@ -271,6 +270,14 @@ pub(crate) async fn adopt(weight: Weight) -> Result<(), ApiError> {
     check(weight)?;
     let Some(budget) = Budget::current() else { return Ok(()) };
     budget.reserve(weight, if weight.bytes() > LARGE.0 { Duration::ZERO } else { PATIENCE }).await
+}
+
+/// Waits until the current request may search the audit logs.
+pub(crate) async fn search_turn() -> Result<Permit, ApiError> {
+    let Some(budget) = Budget::current() else { return Ok(Permit::default()) };
+    let Some(share) = &budget.limited else { return Ok(Permit::default()) };
+    let turn = timeout(PATIENCE, share.take(&share.searches, 1)).await;
+    turn.map_err(|_late| budget.crowded("one search of the audit log at a time"))
 }
 
 /// Runs `work` on a thread of the current request's party. Background work counts as a request with `pass`.

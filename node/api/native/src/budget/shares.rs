@@ -3,18 +3,38 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// The KiB of received bodies, for a party and for all.
-const BODIES: [u32; 2] = [16 << 10, 32 << 10];
-/// The KiB for working on requests. One party leaves room for the usual requests of the others.
-const MEMORY: [u32; 2] = [80 << 10, 112 << 10];
+/// The limits of one resource.
+#[derive(Debug, Clone, Copy)]
+struct Sizes {
+    /// For one party.
+    own: u32,
+    /// For all parties.
+    all: u32,
+    /// In addition, for the parties that use at most `modest`, and have little debt.
+    spare: u32,
+    modest: u32,
+}
+
+/// The KiB of received bodies. Any Kubernetes object is modest.
+const BODIES: Sizes = Sizes { own: 16 << 10, all: 24 << 10, spare: 12 << 10, modest: 3 << 10 };
+/// The KiB for working on requests.
+const MEMORY: Sizes = Sizes { own: 80 << 10, all: 96 << 10, spare: 24 << 10, modest: 8 << 10 };
 /// The threads for requests that have stepped aside.
-const THREADS: [u32; 2] = [1, 2];
+const THREADS: Sizes = Sizes { own: 1, all: 2, spare: 1, modest: 1 };
+/// The searches of the audit log. Each reads all files of all nodes.
+const SEARCHES: Sizes = Sizes { own: 1, all: 1, spare: 0, modest: 0 };
+/// The bytes of responses that all parties may leave unread. Beyond that, each still has [`UNSENT_MODEST`].
+pub(super) const UNSENT_MAX: usize = 32 << 20;
+const UNSENT_MODEST: usize = 2 << 20;
+/// With more debt than this, a party gets nothing of the spare room.
+const DEBT_MODEST: Duration = Duration::from_secs(1);
 /// The most debt that a party can have, so that it recovers soon after its load has ended.
 const DEBT_MAX: Duration = Duration::from_secs(8);
 
@@ -25,14 +45,28 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The shares of a node.
 #[derive(Debug)]
 pub(super) struct Shares {
-    totals: [Arc<Semaphore>; 3],
+    totals: [Total; 4],
+    unsent: Arc<AtomicUsize>,
     parties: Mutex<BTreeMap<Option<String>, Arc<Share>>>,
+}
+
+/// One resource of all parties.
+#[derive(Debug, Clone)]
+struct Total {
+    sizes: Sizes,
+    all: Arc<Semaphore>,
+    spare: Arc<Semaphore>,
 }
 
 impl Default for Shares {
     fn default() -> Self {
-        let totals = [BODIES, MEMORY, THREADS].map(|[_, all]| semaphore(all));
-        Self { totals, parties: Mutex::default() }
+        let total = |sizes: Sizes| Total {
+            sizes,
+            all: semaphore(sizes.all),
+            spare: semaphore(sizes.spare),
+        };
+        let totals = [BODIES, MEMORY, THREADS, SEARCHES].map(total);
+        Self { totals, unsent: Arc::default(), parties: Mutex::default() }
     }
 }
 
@@ -45,17 +79,12 @@ impl Shares {
         }
         let now = Instant::now();
         parties.retain(|_, it| Arc::strong_count(it) > 1 || !it.debt(now).is_zero());
-        let pool = |number: usize, [own, all]: [u32; 2]| match party {
-            Some(_) => Pool::new(own, Some(self.totals[number].clone())),
-            None => Pool::new(all, None),
-        };
-        let share = Arc::new(Share {
-            bodies: pool(0, BODIES),
-            memory: pool(1, MEMORY),
-            threads: pool(2, THREADS),
-            unsent: AtomicUsize::new(0),
-            due: Mutex::new(now),
+        let [bodies, memory, threads, searches] = self.totals.clone().map(|total| match party {
+            Some(_) => Pool::new(total.sizes.own, Some(total)),
+            None => Pool::new(total.sizes.all, None),
         });
+        let (unsent, due) = ([Arc::default(), self.unsent.clone()], Mutex::new(now));
+        let share = Arc::new(Share { bodies, memory, searches, threads, unsent, due });
         parties.insert(party, share.clone());
         share
     }
@@ -66,9 +95,10 @@ impl Shares {
 pub(super) struct Share {
     pub(super) bodies: Pool,
     pub(super) memory: Pool,
+    pub(super) searches: Pool,
     pub(super) threads: Pool,
-    /// The bytes of large responses that its clients have not read yet.
-    pub(super) unsent: AtomicUsize,
+    /// The bytes of large responses that clients have not read yet: its own, and those of all parties.
+    pub(super) unsent: [Arc<AtomicUsize>; 2],
     /// When its debt ends.
     due: Mutex<Instant>,
 }
@@ -83,6 +113,28 @@ impl Share {
         let (mut due, now) = (lock(&self.due), Instant::now());
         *due = (now.max(*due) + cost).min(now + DEBT_MAX);
     }
+
+    /// Whether the party gets no further large response until its clients have read some.
+    pub(super) fn is_congested(&self) -> bool {
+        let [own, all] = self.unsent.each_ref().map(|it| it.load(Relaxed));
+        own > UNSENT_MODEST && all > UNSENT_MAX
+    }
+
+    /// Waits for `amount` of one of its pools, or for the whole pool if that is less. A party queues for the total
+    /// only with what its own share allows, so its backlog delays no other party.
+    pub(super) async fn take(&self, pool: &Pool, amount: usize) -> Permit {
+        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(pool.size);
+        let own = pool.own.clone().acquire_many_owned(amount).await.ok();
+        let Some(Total { sizes, all, spare }) = &pool.total else { return [own, None] };
+        let used = pool.size as usize - pool.own.available_permits();
+        let is_modest = used <= sizes.modest as usize && self.debt(Instant::now()) <= DEBT_MODEST;
+        let shared = tokio::select! {
+            biased;
+            it = all.clone().acquire_many_owned(amount) => it,
+            it = spare.clone().acquire_many_owned(amount), if is_modest => it,
+        };
+        [own, shared.ok()]
+    }
 }
 
 /// A resource that is handed out in the order of the requests.
@@ -90,29 +142,44 @@ impl Share {
 pub(super) struct Pool {
     pub(super) size: u32,
     own: Arc<Semaphore>,
-    total: Option<Arc<Semaphore>>,
+    total: Option<Total>,
 }
 
 /// A part of a pool, until it is dropped.
-pub(super) type Permit = [Option<OwnedSemaphorePermit>; 2];
+pub(crate) type Permit = [Option<OwnedSemaphorePermit>; 2];
 
 fn semaphore(size: u32) -> Arc<Semaphore> {
     Arc::new(Semaphore::new(size as usize))
 }
 
 impl Pool {
-    fn new(size: u32, total: Option<Arc<Semaphore>>) -> Self {
+    fn new(size: u32, total: Option<Total>) -> Self {
         Self { size, own: semaphore(size), total }
     }
+}
 
-    /// Waits for `amount`, or for the whole pool if that is less. A party queues for the total only with what its
-    /// own share allows, so its backlog delays no other party.
-    pub(super) async fn take(&self, amount: usize) -> Permit {
-        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(self.size);
-        let own = self.own.clone().acquire_many_owned(amount).await.ok();
-        match &self.total {
-            Some(total) => [own, total.clone().acquire_many_owned(amount).await.ok()],
-            None => [own, None],
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::{FutureExt as _, poll};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn busy_parties_leave_room_for_a_modest_one() {
+        let pools: [fn(&Share) -> &Pool; 3] = [|it| &it.bodies, |it| &it.memory, |it| &it.threads];
+        for (pool, sizes) in pools.into_iter().zip([BODIES, MEMORY, THREADS]) {
+            let shares = Shares::default();
+            let [a, b, c, modest] = ["a", "b", "c", "d"].map(|it| shares.of(Some(it.to_owned())));
+            let _first = a.take(pool(&a), usize::MAX).await;
+            let _rest = b.take(pool(&b), (sizes.all - sizes.own) as usize).await;
+            c.charge(DEBT_MAX);
+            let mut queued = pin!(c.take(pool(&c), 1));
+            assert!(poll!(&mut queued).is_pending(), "{sizes:?}");
+            let take = |amount: u32| modest.take(pool(&modest), amount as usize).now_or_never();
+            let held = take(sizes.modest);
+            assert!(held.is_some() && take(1).is_none(), "{sizes:?}");
         }
     }
 }

@@ -20,8 +20,6 @@ use crate::types::{ApplyAnswer, ManifestRequest};
 use crate::{serving::guards::IfRevision, types::ErrorBody};
 
 const NAME_BYTES_MAX: usize = 4096;
-/// The most text in the objects of one request. Aliases make them larger than their files.
-const TEXT_BYTES_MAX: usize = 64 << 20;
 
 /// Applies or deletes Kubernetes objects, all or none.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/manifests", tag = "services", request_body = ManifestRequest,
@@ -82,11 +80,6 @@ fn read_all(
         }
         objects.iter().for_each(|it| weight += it.weight());
         limit.check(weight)?;
-        if weight.text > TEXT_BYTES_MAX {
-            return Err(ApiError::too_large(
-                "the objects take more than 64 MiB, with aliases: apply fewer at once",
-            ));
-        }
         all.extend(objects);
     }
     Ok(all)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract;
 use axum::response::Response;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
 use swarm_access::Action;
 use swarm_access::resources::{AUDIT, LIST, TENANT_AUDIT};
@@ -14,9 +14,10 @@ use swarm_model::namespace::Namespace;
 use swarm_model::node::Role;
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::tenant::Tenant;
-use tokio::sync::Mutex;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use crate::budget;
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::request::Params;
@@ -27,10 +28,6 @@ use crate::types::AuditAnswer;
 const CALLS: usize = 32;
 /// Time limit for all nodes together.
 const DEADLINE: Duration = Duration::from_secs(30);
-
-/// A search reads all files of all nodes, so those of tenants take turns.
-#[derive(Default)]
-struct Turn(Mutex<()>);
 
 /// The tenant to whose entries the caller is limited; `None` for a caller who may read all.
 fn limit(pass: &Pass, asked: Option<&str>) -> Result<Option<(Namespace, Tenant)>, ApiError> {
@@ -58,9 +55,7 @@ pub(crate) async fn audit(
 ) -> Result<Response, ApiError> {
     params.allow(&["since", "until", "denied", "caller", "namespace", "last-uses"])?;
     let (own, tenant) = limit(&api.backend, params.text("namespace"))?.unzip();
-    let turn = api.backend.shared::<Turn>();
-    let _turn = if tenant.is_some() { Some(turn.0.lock().await) } else { None };
-    let query = &AuditQuery {
+    let query = AuditQuery {
         since: params.time("since")?,
         until: params.time("until")?,
         denied: params.switch("denied")?.unwrap_or(false),
@@ -72,7 +67,20 @@ pub(crate) async fn audit(
             .or(params.text("namespace"))
             .map(str::to_owned),
     };
-    let (backend, mut found) = (&api.backend, AuditAnswer::default());
+    let turn = budget::search_turn().await?;
+    let (pass, (sender, found)) = (api.backend.clone(), oneshot::channel());
+    // The nodes go on searching if the client leaves, so the turn lasts until they have answered.
+    let work = api.tasks.token().run_until_cancelled_owned(async move {
+        sender.send(Box::pin(search(&pass, &query, tenant)).await).ok();
+        drop(turn);
+    });
+    api.tasks.spawn("audit search", work.map(drop));
+    let found = found.await.map_err(|_stopped| ApiError::unavailable("the node is stopping"))?;
+    Ok(answer::json(StatusCode::OK, &found))
+}
+
+async fn search(backend: &Pass, query: &AuditQuery, tenant: Option<Tenant>) -> AuditAnswer {
+    let mut found = AuditAnswer::default();
     let (view, heard, own) = (backend.view(), &backend.heard(), backend.node_id());
     let mut nodes: Vec<_> =
         view.nodes.values().map(|it| (it.id, it.description.hostname.clone())).collect();
@@ -106,5 +114,5 @@ pub(crate) async fn audit(
             }
         }
     }
-    Ok(answer::json(StatusCode::OK, &found))
+    found
 }

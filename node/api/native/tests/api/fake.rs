@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, StreamExt};
 use swarm_control::subnets::Routes;
 use swarm_distribution::NodeImages;
+use swarm_gate::audit::{AuditEntry, AuditQuery};
 use swarm_gate::backend::{
     Applied, Consensus, Facts, Keys, LogsError, Membership, Monitoring, Networking, ProposeError,
     ReadError, Replica, TaskLine, Traffic, Workloads,
@@ -524,7 +525,19 @@ impl Membership for Fake {
     }
 }
 
-impl Monitoring for Fake {}
+impl Monitoring for Fake {
+    /// The search for the caller `slow` never ends.
+    fn audit(
+        &self,
+        _node: NodeId,
+        query: AuditQuery,
+    ) -> BoxFuture<'_, Result<Vec<AuditEntry>, String>> {
+        match query.caller.as_deref() {
+            Some("slow") => std::future::pending().boxed(),
+            _ => async { Ok(Vec::new()) }.boxed(),
+        }
+    }
+}
 
 impl Networking for Fake {
     fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {

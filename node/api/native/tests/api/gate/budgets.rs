@@ -1,13 +1,19 @@
 //! The limits of a request's values and memory, and the threads on which it runs.
 
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
 use futures::future::join_all;
+use futures::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use swarm_testing::meter::allocations;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::growth::{counted, node, send};
 use super::kubernetes::config_map;
-use super::world::User;
+use super::world::{User, token};
 
 const JSON: &str = "application/json";
 const ACCOUNTS: &str = "/api/v1/namespaces/shop/serviceaccounts";
@@ -137,4 +143,86 @@ async fn patches_do_not_grow_an_object_beyond_the_limit_of_a_request() {
     editor.refused(&line, &json!({"imagePullSecrets": more}), "limit of 12 MiB").await;
     root.ok(&line, &json!({"imagePullSecrets": more})).await;
     editor.ok(&line, &json!({"secrets": null})).await;
+}
+
+#[tokio::test]
+async fn the_accounts_of_a_tenant_are_one_party_and_so_are_those_without_grants() {
+    let [root, editor, other] = tenants().await;
+    let party = |user: &User| user.native.backend().party().unwrap();
+    root.ok("POST /v1/credentials", &token(Some("account:shop/ci"), "ci")).await;
+    let guest = root.user("guest", &["viewer shop", "owner blog"]).await;
+    for user in [&editor, &root.holding("ci"), &guest] {
+        assert_eq!(party(user), "the tenant shop");
+    }
+    assert_eq!(party(&other), "the tenant blog");
+    assert_eq!(party(&root.user("c", &[]).await), party(&root.user("d", &[]).await));
+    assert_eq!(party(&root.user("e", &["viewer"]).await), "user:e");
+}
+
+/// Announces a body of 16 MiB, and sends `bytes` of it in each second. Returns the status.
+async fn trickle(user: &User, bytes: usize) -> u16 {
+    let piece = move |()| async move {
+        sleep(Duration::from_secs(1)).await;
+        Ok::<_, Infallible>(vec![b' '; bytes])
+    };
+    let body = Body::from_stream(stream::repeat(()).then(piece));
+    let user = user.with("content-length", &(16 << 20).to_string());
+    user.open_streamed("POST /v1/apply", JSON, body).await.status().as_u16()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_falls_behind_gives_up_its_room() {
+    let [_, editor, _] = tenants().await;
+    for (bytes, status, seconds) in [(1, 408, 5), (1 << 20, 400, 16)] {
+        let began = Instant::now();
+        assert_eq!((trickle(&editor, bytes).await, began.elapsed().as_secs()), (status, seconds));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_bodies_of_two_tenants_delay_no_object_of_a_third() {
+    let [root, editor, other] = tenants().await;
+    root.ok("POST /v1/namespaces", &json!({"Name": "wiki"})).await;
+    let (third, mut large) = (root.user("c", &["editor wiki"]).await, config_map("a"));
+    large["data"]["key"] = "x".repeat(500_000).into();
+    let create = async {
+        sleep(Duration::from_secs(1)).await;
+        let line = "POST /api/v1/namespaces/wiki/configmaps";
+        third.open(line, &large).await.status()
+    };
+    tokio::select! {
+        _ = join_all([&editor, &other].map(|it| trickle(it, 1 << 20))) => panic!("it has waited"),
+        status = create => assert_eq!(status, 201),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn searches_of_the_audit_log_take_turns_by_tenant_even_if_their_clients_leave() {
+    let [root, ..] = tenants().await;
+    let (one, other) =
+        (root.user("c", &["owner shop"]).await, root.user("d", &["owner blog"]).await);
+    let slow = || one.open("GET /v1/audit?caller=slow", &Value::Null);
+    assert!(timeout(Duration::from_secs(1), slow()).await.is_err());
+    one.refused("GET /v1/audit", &Value::Null, "429").await;
+    root.get("/v1/audit").await;
+    let later = async {
+        sleep(Duration::from_secs(1)).await;
+        other.get("/v1/audit").await
+    };
+    tokio::select! {
+        _ = join_all([slow(), slow()]) => panic!("the backlog of one tenant came first"),
+        _ = later => {}
+    }
+}
+
+#[tokio::test]
+async fn aliases_do_not_expand_beyond_the_largest_body() {
+    let [_, editor, _] = tenants().await;
+    let text = format!(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\nb: &b {}\nc: [{}]",
+        "x".repeat(100_000),
+        "*b,".repeat(170)
+    );
+    let files = json!({"Files": [{"Name": "a", "Text": text}]});
+    editor.refused("POST /v1/manifests", &files, "limit of 16 MiB").await;
 }

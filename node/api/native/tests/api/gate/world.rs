@@ -4,9 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
@@ -97,6 +98,16 @@ impl User {
         media: &str,
         body: Bytes,
     ) -> Response<Incoming> {
+        self.open_streamed(line, media, Body::from(body)).await
+    }
+
+    /// Like [`Self::open_raw`], for a body that may be late.
+    pub(super) async fn open_streamed(
+        &self,
+        line: &str,
+        media: &str,
+        body: Body,
+    ) -> Response<Incoming> {
         let (method, path) = line.split_once(' ').unwrap();
         let translator = (!path.starts_with("/v1/") && !path.starts_with("/metrics"))
             .then(|| self.translators[usize::from(path.starts_with("/api"))].clone());
@@ -117,7 +128,7 @@ impl User {
             .iter()
             .fold(request, |request, (name, value)| request.header(*name, value));
         sender
-            .send_request(request.header("content-type", media).body(Full::new(body)).unwrap())
+            .send_request(request.header("content-type", media).body(body).unwrap())
             .await
             .unwrap()
     }
