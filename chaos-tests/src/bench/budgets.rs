@@ -1,5 +1,5 @@
 //! 32 clients of one tenant send its costliest requests to the leader of three managers, while another tenant
-//! reads. The leader must fit into 256 MiB. `SWARM_SECONDS` shortens the five minutes.
+//! reads. A cgroup limits the leader to 256 MiB. `SWARM_SECONDS` shortens the five minutes.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::kube_client::{KubeClient, Server};
 use super::report::{Report, Row};
 use super::samples::Samples;
+use crate::real::cgroup::Cgroup;
 use crate::real::site::{self, Site};
 use crate::real::{Cluster, Stopwatch, processes, swarm, wait_until};
 use crate::traffic::Namespace;
@@ -57,7 +58,9 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     let (pid, info) = (node.pid().context("the daemon runs")?, node.info().await?);
     let (rest, before) = (reads(&blog, time / 10).await?, processes::usage(pid)?.own >> 20);
 
-    report.note(&format!("budgets: {} MiB are resident at rest", processes::usage(pid)?.rss >> 20));
+    let resident = processes::usage(pid)?.rss;
+    report.note(&format!("budgets: {} MiB are resident at rest", resident >> 20));
+    let _limit = Cgroup::limit_growth(pid, (MEMORY_MIB << 20).saturating_sub(resident))?;
     let (requests, began) = (requests(), Stopwatch::start());
     let clients = join_all((0..CLIENTS).map(|it| load(&shop, &requests, it, (&began, time))));
     let (statuses, busy) = Box::pin(join(clients, reads(&blog, time))).await;
@@ -149,6 +152,12 @@ fn requests() -> Vec<Request> {
     let review = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let file =
         json!({"Namespace": "shop", "Files": [{"Name": "a", "Text": account(6800).to_string()}]});
+    let aliases = |count| {
+        let data = Vec::from_iter((0..count).map(|it| format!("k{it}: *a"))).join(", ");
+        let data = format!("{{a: &a {}, {data}}}", "x".repeat(100_000));
+        format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata: {data}")
+    };
+    let expanding = json!({"Files": [{"Name": "a", "Text": aliases(160)}]});
     vec![
         (Method::PATCH, one.clone(), "application/strategic-merge-patch+json", text(ordered)),
         (
@@ -165,6 +174,9 @@ fn requests() -> Vec<Request> {
         (Method::POST, review.to_owned(), JSON, wide(200_000).into()),
         (Method::POST, "/v1/apply".to_owned(), JSON, wide(1_100_000).into()),
         (Method::POST, "/v1/manifests?dry-run=true".to_owned(), JSON, text(file)),
+        (Method::POST, "/v1/manifests?dry-run=true".to_owned(), JSON, text(expanding)),
+        (Method::POST, MAPS.replace("blog", "shop"), "application/yaml", aliases(160).into()),
+        (Method::POST, MAPS.replace("blog", "shop"), "application/yaml", aliases(320).into()),
         (Method::POST, "/services/create".to_owned(), JSON, wide(7900).into()),
     ]
 }

@@ -1,12 +1,11 @@
 //! Limits the CPU use of some processes through a separate cgroup (v1 or v2). The cgroup is removed on drop.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
-static NUMBER: AtomicU32 = AtomicU32::new(0);
+use super::cgroup::Cgroup;
 
 /// The kernel's default period of a limit, in microseconds.
 const PERIOD_US: u32 = 100_000;
@@ -22,10 +21,7 @@ pub enum Controller {
 
 /// An active limit.
 #[derive(Debug)]
-pub struct CpuLimit {
-    dir: PathBuf,
-    parent: PathBuf,
-}
+pub struct CpuLimit(Cgroup);
 
 impl CpuLimit {
     /// The controller of this machine, if there is one.
@@ -62,24 +58,12 @@ impl CpuLimit {
 
     fn with(pids: &[i32], setting: impl Fn(Controller) -> (&'static str, String)) -> Result<Self> {
         let controller = Self::available().context("no cgroup CPU controller")?;
-        let parent = PathBuf::from(match controller {
+        let parent = Path::new(match controller {
             Controller::V1 => "/sys/fs/cgroup/cpu",
             Controller::V2 => "/sys/fs/cgroup",
         });
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let dir = parent.join(format!("swarm_chaos_{}_{number}", std::process::id()));
-        fs::create_dir(&dir).with_context(|| format!("create {}", dir.display()))?;
-        let (limit, (file, value)) = (Self { dir, parent }, setting(controller));
-        limit.set(file, &value)?;
-        for pid in pids {
-            limit.set("cgroup.procs", &pid.to_string())?;
-        }
-        Ok(limit)
-    }
-
-    fn set(&self, file: &str, value: &str) -> Result<()> {
-        let path = self.dir.join(file);
-        fs::write(&path, value).with_context(|| format!("write {value} to {}", path.display()))
+        let (file, value) = setting(controller);
+        Cgroup::new(parent, &[(file, &value)], pids).map(Self)
     }
 
     /// Number of periods in which the limit stopped a process.
@@ -87,21 +71,8 @@ impl CpuLimit {
     /// # Errors
     /// When the controller cannot be read.
     pub fn throttled(&self) -> Result<u64> {
-        let text = fs::read_to_string(self.dir.join("cpu.stat"))?;
+        let text = fs::read_to_string(self.0.dir.join("cpu.stat"))?;
         let count = text.lines().find_map(|line| line.strip_prefix("nr_throttled "));
         count.and_then(|count| count.parse().ok()).context("no nr_throttled in cpu.stat")
-    }
-}
-
-impl Drop for CpuLimit {
-    fn drop(&mut self) {
-        let members = fs::read_to_string(self.dir.join("cgroup.procs")).unwrap_or_default();
-        for pid in members.lines() {
-            // Fails if the process has exited, which does not matter.
-            let _gone = fs::write(self.parent.join("cgroup.procs"), pid);
-        }
-        if let Err(error) = fs::remove_dir(&self.dir) {
-            tracing::error!(dir = %self.dir.display(), %error, "could not remove the CPU cgroup");
-        }
     }
 }

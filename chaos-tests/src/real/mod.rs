@@ -4,6 +4,7 @@
 
 mod address;
 mod binary;
+pub(crate) mod cgroup;
 mod client;
 mod clock;
 mod cluster;
