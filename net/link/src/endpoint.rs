@@ -20,7 +20,7 @@ use crate::greeting::{BYTES_MAX, Greeting};
 use crate::key::ClusterKey;
 use crate::link::{Link, SPARE_STREAMS, explain};
 use crate::stream::Stream;
-use crate::{lineage, tls};
+use crate::{lineage, tls, window};
 
 const PROTOCOL: &[u8] = b"swarm/site/1";
 /// Below the 30 s after which many NATs forget a UDP flow.
@@ -29,8 +29,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// With the rate of admission, this bounds the number of strangers.
 const HANDSHAKE: Duration = Duration::from_secs(8);
 const STRANGER_WINDOW: u32 = 16 << 10;
-/// Unread bytes of one stream on the hub, and on a site, which downloads over long distances.
-const HUB_WINDOW: u32 = 256 << 10;
+/// Unread bytes of one stream on a site, which downloads over long distances.
 const SITE_WINDOW: u32 = 1 << 20;
 /// Unacknowledged bytes of a link: twice what its transfers can occupy.
 const SEND_WINDOW: u64 = 16 << 20;
@@ -94,7 +93,7 @@ impl Listener {
     ) -> io::Result<Self> {
         let crypto =
             QuicServerConfig::try_from(tls::server(key, PROTOCOL)).map_err(io::Error::other)?;
-        let mut limits = transport(HUB_WINDOW, 1);
+        let mut limits = transport(window::STREAM_BYTES, 1);
         limits.receive_window(STRANGER_WINDOW.into());
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
         server

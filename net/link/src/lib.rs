@@ -12,6 +12,7 @@ mod link;
 mod stream;
 pub mod tls;
 mod token;
+mod window;
 
 pub use codec::{decode, encode};
 pub use endpoint::{Arrival, Dialer, Listener, redial_pause};

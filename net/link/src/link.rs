@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::codec::invalid;
 use crate::stream::Stream;
 use crate::tls;
+use crate::window::Window;
 
 /// The time to get a free stream, or to name the kind of a new one.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -72,6 +73,7 @@ pub struct Link {
     connection: Connection,
     /// By kind: the streams that the peer may still open.
     room: Arc<[Arc<Semaphore>; Kind::ALL.len()]>,
+    window: Arc<Window>,
     switch: Arc<Switch>,
     /// Keeps the tunnel of an admitted site open.
     voucher: Arc<OnceLock<Option<Voucher>>>,
@@ -82,13 +84,14 @@ impl Link {
         let room = Arc::new(
             Kind::ALL.map(|it| Arc::new(Semaphore::new(it.streams_max(connection.side())))),
         );
-        Self { connection, room, switch, voucher: Arc::default() }
+        let window = Window::new(connection.clone());
+        Self { connection, room, window, switch, voucher: Arc::default() }
     }
 
-    /// Lifts the limits for strangers. Only the window of each stream remains, so a stalled one blocks no other.
+    /// Lifts the limits for strangers.
     pub fn admit(&self) {
         self.voucher.get_or_init(|| self.switch.vouch(self.connection.remote_address()));
-        self.connection.set_receive_window(VarInt::from_u32(u32::MAX));
+        self.window.open();
         self.connection.set_max_concurrent_bi_streams(SPARE_STREAMS.into());
     }
 
@@ -101,7 +104,9 @@ impl Link {
             let (mut writer, reader) = self.connection.open_bi().await.map_err(explain)?;
             writer.set_priority(kind.priority())?;
             writer.write_all(&[kind as u8]).await?;
-            Ok(Stream::of_halves(Box::new(reader), Box::new(writer)))
+            let mut stream = Stream::of_halves(Box::new(reader), Box::new(writer));
+            stream.widening = Some(self.window.widen());
+            Ok(stream)
         };
         timeout(PATIENCE, open).await?
     }
@@ -191,7 +196,7 @@ impl Incoming {
         connection.set_max_concurrent_bi_streams((SPARE_STREAMS + used + used / 2).into());
         self.writer.set_priority(kind.priority()).ok();
         let mut stream = Stream::of_halves(Box::new(self.reader), Box::new(self.writer));
-        stream.permit = Some(permit);
+        stream.accepted = Some((permit, self.link.window));
         Ok((kind, stream))
     }
 }

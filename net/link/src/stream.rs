@@ -1,6 +1,7 @@
 //! A stream of bytes in both directions, which can also carry messages. It has no deadlines of its own.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{fmt, io, mem};
 
@@ -10,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::codec::{decode, encode, invalid};
+use crate::window::{Widening, Window};
 
 /// A message begins with its length.
 const HEAD: usize = size_of::<u32>();
@@ -25,8 +27,10 @@ pub struct Stream {
     writer: Writer,
     /// The part of a message that has arrived.
     partial: Vec<u8>,
-    /// The stream's share of its link's limit.
-    pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// For a stream of the peer: its share of the link's limit, and the link's window.
+    pub(crate) accepted: Option<(OwnedSemaphorePermit, Arc<Window>)>,
+    /// For a stream that this end has opened.
+    pub(crate) widening: Option<Widening>,
 }
 
 impl Stream {
@@ -37,7 +41,7 @@ impl Stream {
     }
 
     pub(crate) fn of_halves(reader: Reader, writer: Writer) -> Self {
-        Self { reader, writer, partial: Vec::new(), permit: None }
+        Self { reader, writer, partial: Vec::new(), accepted: None, widening: None }
     }
 
     /// A stream that only reads, and one that only writes.
@@ -104,6 +108,7 @@ impl Stream {
 
     /// Copies in both directions until both have ended, or one of the streams breaks.
     pub async fn splice(self, other: Self) {
+        let _widenings = [&self, &other].map(|it| it.accepted.as_ref().map(|(_, it)| it.widen()));
         let both = futures::future::try_join(
             pump(self.reader, other.writer),
             pump(other.reader, self.writer),

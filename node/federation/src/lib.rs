@@ -14,6 +14,7 @@ pub mod hub;
 pub mod link;
 mod lock;
 mod memory;
+mod pace;
 mod queries;
 pub mod site;
 pub mod tenants;

@@ -6,6 +6,7 @@
 use serde::de::{self, DeserializeOwned};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 use serde_json::Value;
+use swarm_manifest::weight::Weight;
 use swarm_model::config::Data;
 use swarm_model::labels::Labels;
 
@@ -15,6 +16,8 @@ use crate::target::{Order, Target};
 
 /// The largest message from a site.
 pub const UP_BYTES_MAX: usize = 32 << 10;
+/// The most values in a summary: twice what fits into [`SUMMARY_BYTES_MAX`](crate::SUMMARY_BYTES_MAX).
+const SUMMARY_VALUES_MAX: usize = 2048;
 /// The largest message from a hub.
 pub const DOWN_BYTES_MAX: usize = 4 << 20;
 
@@ -22,7 +25,7 @@ pub const DOWN_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Up {
     /// The site's status: the first message, and then after each change.
-    Summary(#[serde(serialize_with = "to_json", deserialize_with = "from_json")] Box<Summary>),
+    Summary(#[serde(serialize_with = "to_json", deserialize_with = "summary")] Box<Summary>),
     /// Asks for a [`Down::Pong`] with this number.
     Ping(u64),
 }
@@ -31,7 +34,7 @@ pub enum Up {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Down {
     /// The newest target: the first message, and then after each change.
-    Target(#[serde(serialize_with = "to_json", deserialize_with = "from_json")] Box<Target>),
+    Target(#[serde(serialize_with = "to_json", deserialize_with = "target")] Box<Target>),
     /// The answer to [`Up::Ping`].
     Pong(u64),
 }
@@ -62,10 +65,21 @@ fn to_json<S: Serializer>(value: &impl Serialize, to: S) -> Result<S::Ok, S::Err
     to.serialize_str(&serde_json::to_string(value).map_err(ser::Error::custom)?)
 }
 
-fn from_json<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
+fn target<'de, D: Deserializer<'de>>(from: D) -> Result<Box<Target>, D::Error> {
+    from_json(String::deserialize(from)?.as_bytes()).map_err(de::Error::custom)
+}
+
+fn summary<'de, D: Deserializer<'de>>(from: D) -> Result<Box<Summary>, D::Error> {
     let text = String::deserialize(from)?;
-    let known = |_newer| serde_json::from_slice(&without_unknown_fleets(text.as_bytes())?);
-    serde_json::from_slice(text.as_bytes()).or_else(known).map_err(de::Error::custom)
+    if Weight::of_json(text.as_bytes()).values > SUMMARY_VALUES_MAX {
+        return Err(de::Error::custom("a summary has too many values"));
+    }
+    from_json(text.as_bytes()).map_err(de::Error::custom)
+}
+
+fn from_json<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
+    let known = |_newer| serde_json::from_slice(&without_unknown_fleets(text)?);
+    serde_json::from_slice(text).or_else(known)
 }
 
 /// Leaves out the orders of a target, or the reports of a summary, that only a later version can read.

@@ -90,6 +90,31 @@ async fn a_site_opens_streams_only_after_admission_and_within_limits() -> Result
 }
 
 #[tokio::test]
+async fn a_hub_holds_few_unread_bytes_except_in_the_streams_that_it_wants() -> Result<()> {
+    let ballast = vec![0; 250 << 10];
+    for is_wanted in [false, true] {
+        let Pair { hub, site, _open } = connect(1).await?;
+        hub.admit();
+        let (mut unread, mut sent) = (Vec::new(), 0);
+        for _ in 0..48 {
+            unread.push(match is_wanted {
+                true => open(&hub, &site, Kind::Command).await.map(|(hub, site)| (site, hub))?,
+                false => open(&site, &hub, Kind::Service).await?,
+            });
+        }
+        for (sending, _) in &mut unread {
+            let patience = if is_wanted { MOMENT * 100 } else { MOMENT };
+            if timeout(patience, sending.write_all(&ballast)).await.is_err() {
+                break;
+            }
+            sent += ballast.len();
+        }
+        assert_eq!(sent > 8 << 20, is_wanted, "{sent}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_command_overtakes_transfers() -> Result<()> {
     let Pair { hub, site, _open } = connect(1).await?;
     hub.admit();

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ring::digest::{SHA256, digest};
+use swarm_file::blocking::Blocking;
 use swarm_fleet::exchange::{Down, Fetch, Fetched, UP_BYTES_MAX, Up};
 use swarm_link::{Stream, decode, encode};
 use swarm_model::name::Name;
 use tokio::time::timeout;
 
-use super::allowance::Slot;
 use super::content::content;
+use super::memory::Slot;
 use super::reports;
 use crate::error::Error;
 use crate::federation::Federation;
@@ -20,6 +21,8 @@ use crate::lock::lock;
 
 const MESSAGE_PAUSE: Duration = Duration::from_millis(500);
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
+/// A larger message is not decoded on the threads that run consensus.
+const INLINE_BYTES: usize = 2 << 10;
 /// Enough for the largest release at 16 kbit/s.
 const PATIENCE: Duration = Duration::from_secs(600);
 
@@ -62,7 +65,7 @@ async fn exchange(fed: &Federation, site: &Name, stream: &mut Stream) -> io::Res
             bytes = stream.receive_bytes(UP_BYTES_MAX) => {
                 let bytes = bytes?;
                 slot.messages.wait(MESSAGE_PAUSE).await;
-                decode(&bytes).ok().and_then(|message| handle(fed, site, message))
+                Box::pin(handle(fed, site, bytes)).await
             }
         };
         if let Some(answer) = answer {
@@ -71,8 +74,18 @@ async fn exchange(fed: &Federation, site: &Name, stream: &mut Stream) -> io::Res
     }
 }
 
-fn handle(fed: &Federation, site: &Name, message: Up) -> Option<Down> {
-    match message {
+async fn handle(fed: &Federation, site: &Name, bytes: Vec<u8>) -> Option<Down> {
+    let message = if bytes.len() <= INLINE_BYTES {
+        decode(&bytes)
+    } else {
+        let turn = fed.memory().hub.decoding.clone().lock_owned().await;
+        let work = move || {
+            let _turn = turn;
+            decode(&bytes)
+        };
+        Blocking::Threads.run(work).await
+    };
+    match message.ok()? {
         Up::Summary(summary) => {
             reports::receive(fed, site, *summary);
             None

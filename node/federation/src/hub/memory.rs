@@ -10,9 +10,9 @@ use swarm_model::name::Name;
 use swarm_model::units::Timestamp;
 use tokio::sync::watch;
 
-use super::allowance::Slot;
 use super::opened::Opened;
 use super::trials::Trial;
+use crate::pace::Pace;
 
 #[derive(Default)]
 pub(crate) struct Memory {
@@ -21,6 +21,17 @@ pub(crate) struct Memory {
     /// The release that was used last is the first.
     pub(super) opened: Arc<tokio::sync::Mutex<VecDeque<Opened>>>,
     pub(super) trial: OnceLock<Trial>,
+    /// A turn: one thread decodes the large messages of all sites.
+    pub(super) decoding: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// What a manager keeps for a site. It outlasts the site's streams, so a new stream has no new allowance.
+#[derive(Default)]
+pub(super) struct Slot {
+    pub(super) changed: watch::Sender<()>,
+    pub(super) messages: Pace,
+    pub(super) fetches: Pace,
+    pub(super) blobs: Pace,
 }
 
 /// A summary as managers share and save it.

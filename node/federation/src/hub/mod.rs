@@ -1,6 +1,5 @@
 //! The hub: sends targets and content to sites, keeps their summaries, and advances rollouts.
 
-mod allowance;
 mod content;
 mod control;
 mod entries;

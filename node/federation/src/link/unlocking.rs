@@ -22,10 +22,14 @@ use super::records::{Keys, Membership, change, printable};
 use super::streams::OnDrop;
 use crate::error::Error;
 use crate::federation::Federation;
+use crate::lock::lock;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Room for the ids of 4,096 nodes.
-const LIST_BYTES_MAX: usize = 128 << 10;
+/// The nodes in one list, and the room for their ids.
+const LISTED_MAX: usize = 4096;
+const LIST_BYTES_MAX: usize = 32 * LISTED_MAX;
+/// Each list can be a write, and comes over a connection of its own.
+const LIST_PAUSE: Duration = Duration::from_secs(5);
 
 /// Asks the hub for its half of a node's key.
 pub fn ask(question: HubQuestion) -> BoxFuture<'static, Result<[u8; 32], String>> {
@@ -143,9 +147,12 @@ pub(super) async fn take_list(
         false => Err(Error::Forbidden(format!("this is not the key of site {name}"))),
     };
     check(&fed.host().view())?;
+    if lock(&fed.memory().links.lists).entry(name.clone()).or_default().take(LIST_PAUSE).is_some() {
+        return Err(Error::Unavailable("too many lists".to_owned()));
+    }
     let list = timeout(PATIENCE, stream.receive::<Vec<NodeId>>(LIST_BYTES_MAX)).await;
-    let list =
-        list.ok().and_then(Result::ok).ok_or_else(|| Error::Invalid("no list".to_owned()))?;
+    let list = list.ok().and_then(Result::ok).filter(|it| it.len() <= LISTED_MAX);
+    let list = list.ok_or_else(|| Error::Invalid("no list".to_owned()))?;
     let record = Site::unlock_key(name);
     change(fed, || async {
         let view = fed.host().view();

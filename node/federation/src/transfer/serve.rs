@@ -95,7 +95,8 @@ async fn open(
     crate::hub::pace_blobs(fed, site).await;
     let content =
         crate::hub::content(fed, site, fleet, content).await.map_err(|it| it.to_string())?;
-    let payload = Payload::of_content(&fleet.namespace, &Content::decode(content.as_slice())?);
+    let content = Blocking::Threads.run(move || Content::decode(content.as_slice())).await?;
+    let payload = Payload::of_content(&fleet.namespace, &content);
     let foreign = || format!("{blob} is not part of this site's target");
     let mut items = payload.items(machines).into_iter();
     let item = items.find(|it| it.name.digest() == *item).ok_or_else(foreign)?;

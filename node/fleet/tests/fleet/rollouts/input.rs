@@ -1,6 +1,7 @@
 //! Bad input from users and from sites.
 
-use swarm_fleet::{SUMMARY_BYTES_MAX, Selector, Wave, Window, check_labels};
+use swarm_fleet::exchange::Up;
+use swarm_fleet::{SUMMARY_BYTES_MAX, Selector, Summary, Wave, Window, check_labels};
 
 use super::world::{World, labels, pos, spec};
 
@@ -83,5 +84,20 @@ fn a_huge_summary_is_cut_down() {
         assert!(!serde_json::to_string(&bounded).unwrap().contains("u001b"));
         let bytes = bincode::serde::encode_to_vec(&bounded, bincode::config::standard()).unwrap();
         assert!(bytes.len() < SUMMARY_BYTES_MAX, "{}", bytes.len());
+    }
+}
+
+#[test]
+fn a_hub_reads_each_bounded_summary_and_none_with_too_many_values() {
+    let is_read = |summary: Summary| {
+        let text = serde_json::to_vec(&Up::Summary(summary.into())).unwrap();
+        serde_json::from_slice::<Up>(&text).is_ok()
+    };
+    for services in [0, 60] {
+        let mut summary = World::running(1).site(0).summary();
+        let mut report = summary.fleets[0].clone();
+        report.room = (0..services).map(|it| (it.to_string(), 1)).collect();
+        summary.fleets = vec![report; 500];
+        assert!(!is_read(summary.clone()) && is_read(summary.bounded()));
     }
 }
