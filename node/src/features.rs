@@ -62,13 +62,15 @@ impl Features {
         let metrics = Arc::new(Metrics { below: shipping.clone(), sampler: Default::default() });
         let (relay, sandbox, epoch_unclear, difference, order, peer_incarnations) =
             Default::default();
+        let overlay = Arc::new(Overlay { below: worker.clone(), relay, sandbox });
+        let (problem_source, sandbox) = (Default::default(), overlay.sandbox.clone());
         Self {
             sessions: Arc::new(Sessions { below: custody.clone(), upgrader }),
-            overlay: Arc::new(Overlay { below: worker.clone(), relay, sandbox }),
+            overlay,
             proxying: Arc::new(Proxying { below: worker.clone(), proxy: Default::default() }),
             access: Arc::new(TaskAccess { below: worker.clone(), entrances: Default::default() }),
             streams: Arc::new(Streams { below: worker.clone(), topics: Default::default() }),
-            alerts: Arc::new(Alerts { below: metrics.clone(), problem_source: Default::default() }),
+            alerts: Arc::new(Alerts { below: metrics.clone(), problem_source, sandbox }),
             encryption: Arc::new(Encryption { below: worker.clone(), converter }),
             recovery: Arc::new(Recovery {
                 below: core.clone(),

@@ -1,7 +1,9 @@
 //! Alerts of real nodes, with shortened times. `node/alerts/tests` has the default times on a virtual clock.
 
+mod deferral;
 mod originals;
 pub(crate) mod receiver;
+mod tenants;
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, spec, wait_until};

@@ -11,6 +11,7 @@ use swarm_testing::main;
 pub mod address;
 pub mod dial;
 pub mod exchange;
+pub mod fence;
 pub mod pool;
 pub mod proxy;
 pub mod route;

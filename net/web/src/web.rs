@@ -3,6 +3,7 @@
 //! It has the proxies and CAs of the registry client. It follows no redirect, so credentials reach only the server
 //! that they are meant for. Its errors contain no path, query or header.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 use crate::address::Address;
 use crate::dial::{dial, late};
 use crate::exchange::{exchange, whole};
+use crate::fence::{Fence, checked};
 use crate::pool::Pool;
 use crate::proxy::Proxies;
 use crate::route::{Route, Stream};
@@ -43,6 +45,7 @@ pub struct Web {
     authorities: String,
     tls: OnceCell<Tls>,
     pool: Pool,
+    fence: Option<Box<dyn Fence>>,
 }
 
 impl fmt::Debug for Web {
@@ -54,7 +57,21 @@ impl fmt::Debug for Web {
 impl Web {
     /// A client that trusts only the CAs in `authorities` (PEM), or those of this machine if there are none.
     pub fn new(authorities: &str) -> Self {
-        Self { authorities: authorities.to_owned(), tls: OnceCell::new(), pool: Pool::default() }
+        let (tls, pool) = Default::default();
+        Self { authorities: authorities.to_owned(), tls, pool, fence: None }
+    }
+
+    /// Limits the client to the addresses that `fence` allows. It then uses no proxy, which would resolve names
+    /// by itself, and may have the machine's login.
+    #[must_use]
+    pub fn within(self, fence: Option<Box<dyn Fence>>) -> Self {
+        Self { fence, ..self }
+    }
+
+    /// The addresses that a connection has to use, if there is a fence.
+    async fn allowed(&self, host: &str, port: u16) -> io::Result<Option<Vec<SocketAddr>>> {
+        let Some(fence) = self.fence.as_deref() else { return Ok(None) };
+        Box::pin(checked(fence, (host, port), false)).await.map(Some)
     }
 
     /// Gets `url`. A login in the URL is sent as Basic authentication.
@@ -109,7 +126,8 @@ impl Web {
         port: u16,
         within: Duration,
     ) -> io::Result<Box<dyn Stream>> {
-        Ok(Box::new(Box::pin(dial(host, port, None, within)).await?))
+        let addresses = limited(within, self.allowed(host, port)).await?;
+        Ok(Box::new(Box::pin(dial(host, port, addresses.as_deref(), within)).await?))
     }
 
     /// Starts TLS on a connection to `host`.
@@ -160,7 +178,8 @@ impl Web {
             head = head.header(AUTHORIZATION, format!("Basic {login}"));
         }
         let (head, proxies) = (head.body(()).map_err(io::Error::other)?, Proxies::from_env());
-        let proxy = proxies.to(&to);
+        let addresses = self.allowed(&to.host, to.port).await?;
+        let proxy = proxies.to(&to).filter(|_| addresses.is_none());
         let unused;
         let tls = if to.has_tls || proxy.is_some() {
             self.tls().await?
@@ -168,8 +187,8 @@ impl Web {
             unused = tls::private("")?;
             &unused
         };
-        let (route, content) =
-            (Route { to: &to, proxy, tls, addresses: None }, || whole(body.clone()));
+        let route = Route { to: &to, proxy, tls, addresses: addresses.as_deref() };
+        let content = || whole(body.clone());
         let mut answer = exchange(route, &self.pool, (head, &content), (within, within)).await?;
         let seconds =
             answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());

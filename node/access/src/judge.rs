@@ -24,8 +24,8 @@ use crate::action::Action;
 use crate::delegation;
 use crate::denial::Denial;
 use crate::resources::{
-    ALERTS, CLUSTER, CREATE, DELETE, DELETE_COLLECTION, EVICTION, GET, JOIN_TOKENS, LIST, NODES,
-    PATCH, Resource, SERVICES, TASKS, UPDATE, VOLUMES,
+    ALERTS, CLUSTER, CREATE, DELETE, DELETE_COLLECTION, EVICTION, GET, JOIN_TOKENS, LIST, LOGS,
+    NODES, PATCH, Resource, SERVICES, TASKS, TENANT_CHANNELS, UPDATE, VOLUMES,
 };
 use crate::rights::Rights;
 use crate::webhooks::{self, Deed};
@@ -154,6 +154,16 @@ impl Judge<'_> {
             self.check(&Action::new(UPDATE, ALERTS, Some(&service.spec.namespace)))
         } else if matches!(edit, AlertEdit::Silence(_)) {
             self.cluster(UPDATE, ALERTS)
+        } else if let AlertEdit::AddChannel(new) = edit
+            && new.owner.is_some()
+        {
+            // A message has the alerts, with a line of the log.
+            let needs = [(CREATE, TENANT_CHANNELS), (LIST, ALERTS), (GET, LOGS)];
+            needs
+                .into_iter()
+                .try_for_each(|(verb, it)| self.check(&Action::new(verb, it, new.tenant())))
+        } else if let AlertEdit::RemoveTenantChannel(tenant, _) = edit {
+            self.check(&Action::new(DELETE, TENANT_CHANNELS, Some(tenant)))
         } else {
             self.admin("change the alert settings of the cluster")
         }

@@ -88,6 +88,8 @@ resources! {
     ALERTS = "swarm", "alerts", true;
     /// The receivers of alerts, and the settings of messages.
     ALERT_CHANNELS = "swarm", "alertchannels", false;
+    /// The receivers of a tenant's own alerts.
+    TENANT_CHANNELS = "swarm", "alertchannels/tenant", true;
     /// Stands for the objects of a request that may change several kinds.
     OBJECTS = "swarm", "objects", true;
     /// Service accounts.

@@ -94,6 +94,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             (WRITE, RBAC, "roles rolebindings"),
             ("list create delete", "", "serviceaccounts/token"),
             ("list", "swarm", "audit/tenant"),
+            ("list create update delete", "swarm", "alertchannels/tenant"),
         ],
     ),
 ];

@@ -15,7 +15,7 @@ use swarm_model::tenant::Amounts;
 use swarm_model::units::Bytes;
 use swarm_model::view::View;
 
-use crate::advice::Verb;
+use crate::advice::{Advice, Verb};
 use crate::machine::REPAIR;
 use crate::policy::Policy;
 use crate::problem::{self, CLUSTER, qualified};
@@ -23,15 +23,15 @@ use crate::problem::{self, CLUSTER, qualified};
 /// The channels whose last delivery has failed.
 pub(crate) fn of_channels(table: &Alerts) -> impl Iterator<Item = AlertProblem> {
     table.channels.iter().filter(|it| !it.error.is_empty()).map(|channel| {
-        let name = channel.name.as_str();
+        let (name, test) = (channel.title(), Verb::TestChannel.of(channel.name.as_str()));
         let texts: [&str; _] = [
             &format!("Channel {name} does not deliver"),
             &channel.error,
             "Check its receiver, or replace the channel.",
         ];
-        let found =
-            problem::new(AlertRule::ChannelFailing, CLUSTER, texts, Verb::TestChannel.of(name));
-        AlertProblem { part: name.to_owned(), ..found }
+        let advice = Advice { namespace: channel.tenant(), ..test };
+        let found = problem::new(AlertRule::ChannelFailing, CLUSTER, texts, advice);
+        AlertProblem { part: name, ..found }
     })
 }
 

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_model::alert::{
-    Alert, AlertKey, AlertMessage, AlertProblem, AlertRule, AlertSeverity, AlertStep, Alerts, HOUR,
+    Alert, AlertKey, AlertMessage, AlertProblem, AlertRule, AlertSeverity, AlertStep, AlertTarget,
+    Alerts, HOUR,
 };
+use swarm_model::namespace::Namespace;
 use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::units::{Timestamp, millis};
 
@@ -21,6 +23,8 @@ const CHANGES_MAX: usize = 200;
 /// The number of alerts that one message lists, and that it counts.
 const LISTED_MAX: usize = 50;
 const TOLD_MAX: usize = 10_000;
+/// The number of alerts that the messages of one command list for all tenants.
+const EXCERPTED_MAX: usize = 200;
 /// The time between two digests.
 const DIGEST: Duration = Duration::from_secs(900);
 /// The time in which sites dial a hub that has just started.
@@ -32,6 +36,7 @@ struct Onset {
     any: Duration,
     critical: Option<Duration>,
     unsilenced: Option<Duration>,
+    caused_by: Option<AlertTarget>,
 }
 
 /// Decides the steps of one table.
@@ -64,9 +69,10 @@ impl Engine {
         let (earlier, policy) = (std::mem::take(self), Policy(table));
         let present = problems.iter().map(|it| (it.key(), it)).into_map();
         let mut changed = Vec::new();
-        for (key, problem) in present.iter().filter(|it| it.1.caused_by.is_none()) {
-            let old = earlier.onsets.get(key);
+        for (key, problem) in present.iter().filter(|it| needs_alert(table, it.1)) {
+            let old = earlier.onsets.get(key).filter(|it| it.caused_by == problem.caused_by);
             let onset = Onset {
+                caused_by: problem.caused_by,
                 any: old.map_or(uptime, |it| it.any),
                 critical: (problem.rule.severity() == AlertSeverity::Critical)
                     .then(|| old.and_then(|it| it.critical).unwrap_or(uptime)),
@@ -94,6 +100,15 @@ impl Engine {
     }
 }
 
+/// Whether `problem` is a cause, or a node's effect on a service of a tenant that has a channel. That channel hears
+/// nothing of nodes.
+fn needs_alert(table: &Alerts, problem: &AlertProblem) -> bool {
+    let Some(cause) = problem.caused_by else { return true };
+    matches!((cause, problem.target), (AlertTarget::Node(_), AlertTarget::Service(_)))
+        && table.receivers().any(|it| it.tenant() == problem.namespace.as_ref())
+        && table.open.get(&problem.key()).is_none_or(|it| it.problem.caused_by.is_some())
+}
+
 /// The alert for `problem`, if it is new, more severe than before, or due for a repeat.
 fn fire(
     table: &Alerts,
@@ -118,8 +133,9 @@ fn fire(
         first_rule: None,
     };
     let Some(old) = table.open.get(&problem.key()) else { return has_lasted.then(new) };
-    let is_worse =
-        problem.rule.severity() > old.problem.rule.severity() || has_spread(old, problem, now);
+    let is_worse = problem.rule.severity() > old.problem.rule.severity()
+        || has_spread(old, problem, now)
+        || old.problem.caused_by.is_some() && problem.caused_by.is_none();
     let outgrows_silence = policy.silenced_until(&old.problem, now).is_some()
         && onset.unsilenced.is_some_and(|it| uptime - it >= delay);
     let is_repeated =
@@ -156,15 +172,14 @@ fn name_affected(cause: &mut AlertProblem, all: &[AlertProblem]) {
 
 /// Adds the message that is due to `step`, and closes the resolved alerts that need none.
 fn tell(table: &Alerts, step: &mut AlertStep, now: Timestamp) {
-    let (policy, has_channel) = (Policy(table), table.receivers().next().is_some());
-    let mut waiting = Vec::new();
+    let (policy, mut waiting) = (Policy(table), Vec::new());
     for (key, alert) in table.open.iter().filter(|it| it.1.changed_at.is_some()) {
         // A receiver that has heard of an alert hears of its end, even during a silence.
         let is_wanted = alert.ended_at.and(alert.told_at).is_some()
             || policy.silenced_until(&alert.problem, now).is_none();
         if step.changed.iter().any(|it| it.problem.key() == *key) {
             continue;
-        } else if has_channel && is_wanted {
+        } else if is_wanted && table.receivers().any(|it| it.gets(alert)) {
             waiting.push(&**alert);
         } else if alert.ended_at.is_some() && step.told.len() < TOLD_MAX {
             step.told.push(*key);
@@ -186,12 +201,33 @@ fn tell(table: &Alerts, step: &mut AlertStep, now: Timestamp) {
     waiting.order_by_key(|it| (it.ended_at.is_some(), Reverse(it.problem.rule.severity())));
     waiting.truncate(TOLD_MAX);
     step.told.extend(waiting.iter().map(|it| it.problem.key()));
-    step.message = Some(AlertMessage {
+    address(table, step, waiting, (now, is_digest));
+}
+
+/// Adds the cluster's message about `alerts` to `step`, and one for each tenant that they concern.
+fn address(
+    table: &Alerts,
+    step: &mut AlertStep,
+    mut alerts: Vec<&Alert>,
+    (at, is_digest): (Timestamp, bool),
+) {
+    let message = |tenant: Option<&Namespace>, alerts: Vec<&Alert>, most: usize| AlertMessage {
         number: table.steps + 1,
-        at: now,
-        truncated: waiting.len().saturating_sub(LISTED_MAX) as u64,
-        alerts: waiting.into_iter().take(LISTED_MAX).cloned().collect(),
+        at,
+        truncated: alerts.len().saturating_sub(most) as u64,
+        alerts: alerts.into_iter().take(most).cloned().collect(),
         is_digest,
-        tenant: None,
-    });
+        tenant: tenant.cloned(),
+    };
+    let mut tenants = BTreeMap::<&Namespace, Vec<&Alert>>::new();
+    for &alert in &alerts {
+        let mut owners = table.receivers().filter(|it| it.gets(alert)).filter_map(|it| it.tenant());
+        if let Some(tenant) = owners.next() {
+            tenants.entry(tenant).or_default().push(alert);
+        }
+    }
+    let most = (EXCERPTED_MAX / tenants.len().max(1)).clamp(1, LISTED_MAX);
+    step.excerpts = tenants.into_iter().map(|(it, own)| message(Some(it), own, most)).collect();
+    alerts.retain(|it| it.problem.caused_by.is_none());
+    step.message = (!alerts.is_empty()).then(|| message(None, alerts, LISTED_MAX));
 }

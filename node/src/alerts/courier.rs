@@ -11,11 +11,14 @@ use swarm_alerts::{Policy, one_line};
 use swarm_model::alert::{Alert, AlertChannel, AlertEdit, AlertMessage, AlertRule, ChannelKind};
 use swarm_model::backoff::Backoff;
 use swarm_model::id::ObjectId;
+use swarm_model::ordering::OrderBy as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::destination::{self, Failure};
+use super::part::Alerts;
 use super::quorum::{self, Notice};
+use super::recipients::Recipients;
 use super::table;
 use crate::core::Core;
 
@@ -26,14 +29,14 @@ const HEARTBEAT: Duration = Duration::from_secs(60);
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// Delivers the messages about the quorum, and those of the table while this node leads.
-pub(super) async fn run(core: &Core, notice: &watch::Sender<Notice>) {
-    let mut views = core.consensus.cluster_views();
+pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>) {
+    let mut views = alerts.consensus.cluster_views();
     let (mut known, mut loops) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
         let table = views.newest().alerts.clone();
         for channel in &table.channels {
             if known.insert(channel.id) {
-                loops.push(serve(core, channel.id, notice));
+                loops.push(serve(alerts, channel.id, notice));
             }
         }
         tokio::select! {
@@ -44,38 +47,42 @@ pub(super) async fn run(core: &Core, notice: &watch::Sender<Notice>) {
 }
 
 /// Serves one channel until it is removed.
-async fn serve(core: &Core, id: ObjectId, notice: &watch::Sender<Notice>) -> ObjectId {
+async fn serve(alerts: &Alerts, id: ObjectId, notice: &watch::Sender<Notice>) -> ObjectId {
+    let core: &Core = alerts;
     let (mut views, mut leadership) = (core.consensus.cluster_views(), core.leadership.subscribe());
     let mut local = notice.subscribe();
     // `done` keeps a leader that cannot commit from sending a message again and again.
     let (mut done, mut retry) = (0, Backoff::new(RETRY, core.id.raw()));
-    let mut works = false;
+    let (mut works, mut recipients) = (false, Recipients::default());
     loop {
         let table = views.newest().alerts.clone();
         let Some(channel) = table.channels.iter().find(|it| it.id == id) else { return id };
         let leads = leadership.borrow_and_update().is_some();
         let is_heartbeat = channel.kind == ChannelKind::Heartbeat;
-        let own = local.borrow_and_update().due(id, quorum::exists(core));
-        let shared = table.outbox.iter().find(|it| it.number > channel.done).filter(|_| leads);
-        let own = own.filter(|own| shared.is_none_or(|it| own.at < it.at || it.number <= done));
+        let outage = local.borrow_and_update().due(id, quorum::exists(core));
+        let outage = outage.as_deref().filter(|_| channel.owner.is_none());
+        let waiting = Vec::from_iter(table.waiting(channel).filter(|_| leads));
+        let shared = waiting.first().copied();
+        let own = outage.filter(|own| shared.is_none_or(|it| own.at < it.at || it.number <= done));
         let is_over = if is_heartbeat && leads {
-            beat(core, channel).await
+            beat(alerts, channel).await
         } else if let Some(message) = own.filter(|_| !is_heartbeat) {
-            let (is_over, _) = attempt(core, channel, &message).await;
+            let (is_over, _) = attempt(alerts, channel, message, &mut recipients).await;
             if is_over {
-                notice.send_modify(|it| it.delivered(id, &message));
+                notice.send_modify(|it| it.delivered(id, message));
             }
             is_over
         } else if let Some(message) = shared {
             let (is_over, error) = match message.number <= done || is_stale(channel, message, works)
             {
                 true => (true, String::new()),
-                false => attempt(core, channel, message).await,
+                false => attempt(alerts, channel, message, &mut recipients).await,
             };
             works = error.is_empty();
             done = if is_over { message.number } else { done };
             record(core, channel, done, error).await && is_over
         } else {
+            recipients = Recipients::default();
             tokio::select! {
                 Ok(()) = views.changed() => {}
                 Ok(()) = local.changed() => {}
@@ -83,11 +90,32 @@ async fn serve(core: &Core, id: ObjectId, notice: &watch::Sender<Notice>) -> Obj
             }
             true
         };
-        if !is_over {
-            sleep(retry.pause().min(Policy(&table).group() * 2)).await;
-        }
         if is_over {
             retry.reset();
+        } else {
+            let later = waiting.into_iter().filter(|it| it.number > done).chain(outage).collect();
+            overtake(alerts, channel, later, &mut recipients).await;
+            sleep(retry.pause().min(Policy(&table).group() * 2)).await;
+        }
+        recipients.deferred.clear();
+    }
+}
+
+/// While the server defers some recipients, sends the waiting messages to the others.
+async fn overtake(
+    alerts: &Alerts,
+    channel: &AlertChannel,
+    mut waiting: Vec<&AlertMessage>,
+    recipients: &mut Recipients,
+) {
+    if recipients.deferred.is_empty() {
+        return;
+    }
+    waiting.order_by_key(|it| it.at);
+    for message in waiting {
+        let sent = destination::send(alerts, channel, message, recipients).await;
+        if matches!(sent, Err(Failure::Temporary(_))) {
+            return;
         }
     }
 }
@@ -97,37 +125,46 @@ async fn serve(core: &Core, id: ObjectId, notice: &watch::Sender<Notice>) -> Obj
 fn is_stale(channel: &AlertChannel, message: &AlertMessage, has_succeeded: bool) -> bool {
     let is_own = |Alert { problem, ended_at, .. }: &Alert| {
         problem.rule == AlertRule::ChannelFailing
-            && problem.part == channel.name.as_str()
+            && problem.part == channel.title()
             && ended_at.is_none()
     };
     (has_succeeded || channel.error.is_empty()) && message.alerts.iter().all(is_own)
 }
 
 /// Returns whether the message needs no further attempt, and the error.
-async fn attempt(core: &Core, channel: &AlertChannel, message: &AlertMessage) -> (bool, String) {
+async fn attempt(
+    alerts: &Alerts,
+    channel: &AlertChannel,
+    message: &AlertMessage,
+    recipients: &mut Recipients,
+) -> (bool, String) {
     // An old message gets one more attempt, because the clock may have been set meanwhile.
-    let (is_over, error) = match destination::send(core, channel, message).await {
-        Ok(()) => return (true, String::new()),
-        Err(Failure::Temporary(why)) if core.clock.now().since(message.at) < KEPT => (false, why),
-        Err(Failure::Temporary(why) | Failure::Refused(why)) => {
-            (true, format!("{why}; the message is not sent again"))
-        }
+    let sent = destination::send(alerts, channel, message, recipients).await;
+    let is_old = alerts.clock.now().since(message.at) >= KEPT;
+    let (is_over, error) = match sent {
+        Ok(()) => (true, String::new()),
+        Err(Failure::Temporary(why) | Failure::Deferred(why)) if !is_old => (false, why),
+        Err(why) => (true, format!("{why}; the message is not sent again")),
     };
+    if is_over {
+        recipients.forget(message);
+    }
     let error = one_line(&error);
-    if is_over || channel.error.is_empty() {
-        tracing::warn!(channel = %channel.name, error, "cannot deliver an alert");
+    if !error.is_empty() && (is_over || channel.error.is_empty()) {
+        tracing::warn!(channel = channel.title(), error, "cannot deliver an alert");
     }
     (is_over, error)
 }
 
 /// Calls a heartbeat's URL. After a success, waits for the time of the next call.
-async fn beat(core: &Core, channel: &AlertChannel) -> bool {
-    if !quorum::exists(core) {
+async fn beat(alerts: &Alerts, channel: &AlertChannel) -> bool {
+    if !quorum::exists(alerts) {
         return false;
     }
     let next = Instant::now() + HEARTBEAT;
-    let (is_over, error) = attempt(core, channel, &destination::test_message(core)).await;
-    record(core, channel, channel.done, error).await;
+    let message = destination::test_message(alerts);
+    let (is_over, error) = attempt(alerts, channel, &message, &mut Recipients::default()).await;
+    record(alerts, channel, channel.done, error).await;
     if is_over {
         sleep_until(next).await;
     }

@@ -9,7 +9,9 @@ use swarm_model::alert::{AlertChannel, AlertMessage, ChannelKind};
 use swarm_web::{Web, WebUrl};
 use tokio::time::timeout;
 
-use super::smtp;
+use super::part::Alerts;
+use super::recipients::Recipients;
+use super::{fence, smtp};
 use crate::core::Core;
 use crate::membership::sealing;
 
@@ -27,6 +29,9 @@ pub(super) enum Failure {
     /// A later attempt may succeed.
     #[error("{0}")]
     Temporary(String),
+    /// Like `Temporary`, but only for some recipients. The others have the message.
+    #[error("{0}")]
+    Deferred(String),
     /// The receiver objects to the content. Retries would only block the later messages.
     #[error("{0}")]
     Refused(String),
@@ -65,22 +70,26 @@ pub(super) async fn within<T>(
 
 /// Makes one attempt. Only managers can decrypt the destination.
 pub(super) async fn send(
-    core: &Core,
+    alerts: &Alerts,
     channel: &AlertChannel,
     message: &AlertMessage,
+    recipients: &mut Recipients,
 ) -> Result<(), Failure> {
-    Box::pin(deliver(core, channel, message)).await
+    Box::pin(deliver(alerts, channel, message, recipients)).await
 }
 
 async fn deliver(
-    core: &Core,
+    alerts: &Alerts,
     channel: &AlertChannel,
     message: &AlertMessage,
+    recipients: &mut Recipients,
 ) -> Result<(), Failure> {
+    let core: &Core = alerts;
     let opened = sealing::open(core, channel.id, &channel.sealed).await;
     let opened = opened.map_err(|why| format!("cannot decrypt the URL: {why}"))?;
     let to: Destination = serde_json::from_slice(opened.as_slice()).map_err(io::Error::other)?;
-    let (web, dashboard) = (Web::new(&to.authorities), &dashboard(core));
+    let web = Web::new(&to.authorities).within(fence::of(alerts, channel));
+    let dashboard = &dashboard(core);
     let name = core.consensus.view().alerts.settings.name.clone().unwrap_or_default();
     let letter = Letter {
         message,
@@ -91,10 +100,16 @@ async fn deliver(
     };
     if channel.kind == ChannelKind::Email {
         let (url, addresses) = (WebUrl::parse(&to.url)?, Addresses::parse(&to.from, &to.to)?);
+        let (served, deferred) = recipients.of(message);
+        if served.union(deferred).count() == to.to.len() {
+            let why = || Failure::Deferred("an earlier message is deferred".to_owned());
+            return if served.len() == to.to.len() { Ok(()) } else { Err(why()) };
+        }
         let session =
             within(DEADLINE, smtp::Session::open(&web, &url, core.addr().ip(), &to.from)).await?;
         let patience = if message.alerts.is_empty() { TEST_PATIENCE } else { MAIL_PATIENCE };
-        return session.send(&addresses, &addresses.data(&letter)?, patience).await;
+        let data = addresses.data(&letter)?;
+        return session.send(&addresses, (served, deferred), &data, patience).await;
     }
     let answer = match post(channel.kind, &letter) {
         Some(post) => web.post(&to.url, &post.headers, post.body.into(), DEADLINE).await?,

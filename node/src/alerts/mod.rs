@@ -3,9 +3,11 @@
 mod checkup;
 mod courier;
 mod destination;
+mod fence;
 mod machine;
 pub(crate) mod part;
 pub(crate) mod quorum;
+mod recipients;
 pub(crate) mod requests;
 mod smtp;
 mod storage;

@@ -8,5 +8,7 @@ part! {
     Alerts: Metrics {
         /// Finds the problems of sites and fleets.
         problem_source: swarm_gate::alerts::source::ProblemSource,
+        /// The addresses that the channels of tenants must not reach.
+        sandbox: crate::network::sandbox::Sandbox,
     }
 }

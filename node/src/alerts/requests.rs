@@ -3,16 +3,19 @@
 use swarm_alerts::one_line;
 use swarm_model::alert::{AlertChannel, AlertEdit};
 
+use super::part::Alerts;
+use super::recipients::Recipients;
 use super::{destination, quorum, table};
 use crate::core::Core;
 
 /// Sends a test message from this node.
-pub(crate) async fn test(core: &Core, channel: AlertChannel) -> Result<(), String> {
-    if core.keys.keys().is_none() {
+pub(crate) async fn test(alerts: &Alerts, channel: AlertChannel) -> Result<(), String> {
+    if alerts.keys.keys().is_none() {
         return Err("only managers send alerts: run the command on one of them".into());
     }
-    let message = destination::test_message(core);
-    destination::send(core, &channel, &message).await.map_err(|it| it.to_string())
+    let message = destination::test_message(alerts);
+    let sent = destination::send(alerts, &channel, &message, &mut Recipients::default()).await;
+    sent.map_err(|it| it.to_string())
 }
 
 /// Records the result of a backup, if the cluster can store it now.

@@ -17,6 +17,7 @@ use swarm_web::{Web, WebStream, WebUrl};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::destination::{DEADLINE, Failure, within};
+use super::recipients::Positions;
 
 /// The longest reply, in bytes.
 const REPLY_MAX: u64 = 16 << 10;
@@ -128,37 +129,63 @@ impl Session {
         Ok(accepted(what, reply).map(drop)?)
     }
 
-    /// Sends `data` to the recipients that the server accepts now. The others miss this message, since a retry
-    /// would repeat it for all, and hold back the later ones. `patience` is the time for accepting the data.
+    /// Sends `data` to the recipients who are neither `served` nor `deferred`, and adds each of them to one of
+    /// these. `patience` is the time for accepting the data.
     pub(super) async fn send(
         mut self,
         addresses: &Addresses,
+        (served, deferred): (&mut Positions, &mut Positions),
         data: &str,
         patience: Duration,
     ) -> Result<(), Failure> {
-        let refusal = within(DEADLINE, self.address(addresses)).await?;
-        let reply = within(patience, self.exchange(data)).await?;
-        let failure = if reply.starts_with('5') { Failure::Refused } else { Failure::Temporary };
-        accepted("the message", reply).map_err(failure)?;
+        let (sender, recipients) = addresses.envelope();
+        let count = recipients.len();
+        let mut due = Vec::from_iter(recipients.into_iter().enumerate());
+        due.retain(|(position, _)| !served.contains(position) && !deferred.contains(position));
+        let replies = within(DEADLINE, self.address(&sender, due)).await?;
+
+        let has_taker = replies.iter().any(|(_, reply)| reply.starts_with(['2', '3']));
+        let (mut settled, mut refusal) = (Positions::new(), None);
+        for (position, reply) in replies {
+            // A server that refuses everybody probably lacks a setting, which may be mended in time.
+            let is_final = reply.starts_with('5') && (has_taker || !served.is_empty());
+            let why = accepted("a recipient", reply).err();
+            let set = if is_final || why.is_none() { &mut settled } else { &mut *deferred };
+            set.insert(position);
+            refusal = why.or(refusal);
+        }
+        if has_taker {
+            within(DEADLINE, self.ask("DATA", "DATA")).await?;
+            let reply = within(patience, self.exchange(data)).await?;
+            let is_final = reply.starts_with('5');
+            match accepted("the message", reply) {
+                Err(why) if !is_final => return Err(Failure::Temporary(why)),
+                result => refusal = result.err().or(refusal),
+            }
+        }
+        served.append(&mut settled);
         // The message is delivered, whether or not the server says goodbye.
         within(Duration::from_secs(1), self.exchange("QUIT")).await.ok();
-        refusal.map_or(Ok(()), |why| Err(Failure::Refused(why)))
+        match count - served.len() {
+            0 => refusal.map_or(Ok(()), |why| Err(Failure::Refused(why))),
+            left => {
+                let why = refusal.unwrap_or_default();
+                Err(Failure::Deferred(format!("{left} of {count} recipients lack it: {why}")))
+            }
+        }
     }
 
-    /// Sends the envelope. Returns why some of the recipients will not get the message.
-    async fn address(&mut self, addresses: &Addresses) -> Result<Option<String>, Failure> {
-        let (sender, recipients) = addresses.envelope();
-        self.ask("the sender", &sender).await?;
-        let mut refusals = Vec::new();
-        for line in &recipients {
-            refusals.extend(accepted("a recipient", self.exchange(line).await?).err());
+    /// Sends the envelope. Returns the reply for each recipient.
+    async fn address(
+        &mut self,
+        sender: &str,
+        mut recipients: Vec<(usize, String)>,
+    ) -> Result<Vec<(usize, String)>, Failure> {
+        self.ask("the sender", sender).await?;
+        for (_, line) in &mut recipients {
+            *line = self.exchange(line).await?;
         }
-        let served = recipients.len() - refusals.len();
-        let refusal = match refusals.pop() {
-            Some(why) if served == 0 => return Err(Failure::Temporary(why)),
-            why => why.map(|why| format!("only {served} of {} got it: {why}", recipients.len())),
-        };
-        self.ask("DATA", "DATA").await.map(|_go_on| refusal)
+        Ok(recipients)
     }
 
     async fn ask(&mut self, what: &str, line: &str) -> Result<String, Failure> {

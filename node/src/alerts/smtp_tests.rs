@@ -136,7 +136,9 @@ async fn attempt(profile: Profile, Attempt { name, login, to, delay }: Attempt) 
             session.log_in(&offers, login).await?;
         }
         let to = Vec::from_iter(to.iter().map(|it| (*it).to_owned()));
-        session.send(&Addresses::parse(SENDER, &to)?, ".", MAIL_PATIENCE).await
+        let (addresses, (mut served, mut deferred)) =
+            (Addresses::parse(SENDER, &to)?, Default::default());
+        session.send(&addresses, (&mut served, &mut deferred), ".", MAIL_PATIENCE).await
     };
     let server = Server { profile, stream: BufReader::new(far), delay };
     let (result, _closed) = tokio::join!(client, server.run(&mut stored));
@@ -153,10 +155,11 @@ async fn one_recipient_keeps_the_message_from_no_other() {
     for profile in PROFILES {
         for to in [&["a@gone.example", "b@example.org"], &["b@example.org", "a@gone.example"]] {
             let result = attempt(profile, Attempt { to, ..USUAL }).await;
-            expect(profile, result, 1, "Refused(\"only 1 of 2");
+            let is_final = profile.to_gone.starts_with('5');
+            expect(profile, result, 1, if is_final { "Refused" } else { "Deferred(\"1 of 2" });
         }
         let result = attempt(profile, Attempt { to: &["a@gone.example"], ..USUAL }).await;
-        expect(profile, result, 0, "Temporary");
+        expect(profile, result, 0, "Deferred");
     }
 }
 

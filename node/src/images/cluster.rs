@@ -59,8 +59,7 @@ impl Cluster for Overlay {
     }
 
     fn tenants_may_reach(&self, address: IpAddr) -> bool {
-        // The programs of its holder answer at a floating address.
-        self.sandbox.may_reach(address) && !self.consensus.view().is_floating(address)
+        self.sandbox.may_reach(&self.consensus.view(), address)
     }
 
     fn admit_guest(&self, task: TaskId) -> Result<(Interface, Box<dyn Any + Send>), String> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use swarm_model::id::TaskId;
+use swarm_model::view::View;
 use tokio::sync::watch;
 
 /// The metadata services of clouds that are not link-local: those of Alibaba, Azure and AWS.
@@ -34,7 +35,7 @@ impl Sandbox {
     }
 
     /// Whether the daemon may connect to `address` for a sandboxed tenant.
-    pub(crate) fn may_reach(&self, address: IpAddr) -> bool {
+    pub(crate) fn may_reach(&self, view: &View, address: IpAddr) -> bool {
         let (address, facts) = (address.to_canonical(), self.0.borrow());
         let is_local = match address {
             IpAddr::V4(it) => it.is_link_local() || it.is_broadcast() || it.octets()[0] == 0,
@@ -43,7 +44,8 @@ impl Sandbox {
         let is_special = is_local || address.is_loopback() || address.is_multicast();
         let may_be_node =
             facts.own.is_empty() || facts.own.contains(&address) || facts.nodes.contains(&address);
-        !is_special && !may_be_node && !METADATA.contains(&address)
+        // The programs of its holder answer at a floating address.
+        !is_special && !may_be_node && !view.is_floating(address) && !METADATA.contains(&address)
     }
 }
 
@@ -54,14 +56,15 @@ mod tests {
     #[test]
     fn only_outside_addresses_are_reachable_and_none_before_the_own_are_known() {
         let (sandbox, ip) = (Sandbox::default(), |text: &str| text.parse::<IpAddr>().unwrap());
-        assert!(!sandbox.may_reach(ip("192.0.2.9")));
+        let may_reach = |address| sandbox.may_reach(&View::default(), address);
+        assert!(!may_reach(ip("192.0.2.9")));
         sandbox.0.send_modify(|it| {
             (it.own, it.nodes) = ([ip("192.0.2.1")].into(), [ip("192.0.2.2")].into())
         });
-        assert!(sandbox.may_reach(ip("192.0.2.9")));
+        assert!(may_reach(ip("192.0.2.9")));
         let closed = "192.0.2.1 ::ffff:192.0.2.2 127.0.0.2 0.0.0.0 :: ::1 169.254.7.7 fe80::1";
         for address in closed.split(' ').map(ip).chain(METADATA) {
-            assert!(!sandbox.may_reach(address), "{address}");
+            assert!(!may_reach(address), "{address}");
         }
     }
 }

@@ -54,7 +54,7 @@ impl Monitoring for Node {
     }
 
     fn test_channel(&self, channel: AlertChannel) -> BoxFuture<'_, Result<(), String>> {
-        crate::alerts::requests::test(&self.core, channel).boxed()
+        crate::alerts::requests::test(&self.all.alerts, channel).boxed()
     }
 
     fn record_backup(&self, error: String) -> BoxFuture<'_, ()> {

@@ -12,6 +12,9 @@ impl Change<'_> {
     pub(super) fn edit_alerts(&mut self, edit: &AlertEdit) -> Outcome {
         if let AlertEdit::AddChannel(new) = edit {
             self.check_sealed(&new.sealed, None)?;
+            if let Some(name) = new.tenant().filter(|it| !self.view.is_tenant(it)) {
+                return Err(Rejection::Access { reason: format!("namespace {name} is no tenant") });
+            }
         }
         let mut table = Alerts::clone(&self.view.alerts);
         let exists = |target| match target {
@@ -40,7 +43,7 @@ fn described(edit: &AlertEdit) -> Vec<String> {
         AlertEdit::Settings(_) => vec!["change settings".into()],
         AlertEdit::Rule(_, rule, _) => vec![format!("change rule {}", rule.name())],
         AlertEdit::Silence(_) => vec!["change a silence".into()],
-        AlertEdit::AddChannel(it) => vec![format!("add channel {}", it.name)],
+        AlertEdit::AddChannel(it) => vec![format!("add channel {}", it.title())],
         AlertEdit::RemoveChannel(name) => vec![format!("remove channel {name}")],
         AlertEdit::RemoveTenantChannel(tenant, name) => {
             vec![format!("remove channel {tenant}/{name}")]

@@ -67,6 +67,9 @@ impl Change<'_> {
             }
             NamespaceEdit::Remove(_) => {
                 self.view.namespaces.remove(name);
+                if self.view.alerts.channels.iter().any(|it| it.tenant() == Some(name)) {
+                    Arc::make_mut(&mut self.view.alerts).remove_tenant(name);
+                }
                 let access = Arc::make_mut(&mut self.view.access);
                 access.removals_in(name).iter().for_each(|it| access.apply(it));
                 "remove"

@@ -20,6 +20,8 @@ const PATH: &str = "/v1/alerts/channels";
 const TEST_DEADLINE: Duration = Duration::from_secs(90);
 
 /// Manage the receivers of alerts
+///
+/// In a tenant, these are the tenant's own channels, which get only its alerts.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  \
     swarm alert channel add phone ntfy https://ntfy.example/site7\n  swarm alert channel test phone")]

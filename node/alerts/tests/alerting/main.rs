@@ -4,6 +4,7 @@ mod formats;
 mod promises;
 mod site;
 mod sites;
+mod tenants;
 
 use site::{NODE, Site, service};
 use swarm_alerts::{Disk, MachineFacts, machine_problems};

@@ -57,6 +57,14 @@ pub(crate) fn service(name: &str, replicas: u32, program: &str) -> ServiceSpec {
 impl Site {
     /// The channel of the site never delivers, so the outbox keeps all messages.
     pub(crate) fn new(nodes: u128) -> Self {
+        Self::with_channels(nodes, |it| vec![it])
+    }
+
+    /// `channels` makes all channels from the usual one.
+    pub(crate) fn with_channels(
+        nodes: u128,
+        channels: impl FnOnce(AlertChannel) -> Vec<AlertChannel>,
+    ) -> Self {
         let node = |id| {
             let mut node = sample::node(NodeId::from_raw(id), Role::Worker);
             (node.spec.availability, node.drain) = (Availability::Active, None);
@@ -78,7 +86,7 @@ impl Site {
         let machine = Machine::trial(View {
             cluster: Some(Arc::new(sample::cluster())),
             nodes: (1..=nodes).map(node).collect(),
-            alerts: Arc::new(Alerts { channels: vec![channel], ..Alerts::default() }),
+            alerts: Arc::new(Alerts { channels: channels(channel), ..Alerts::default() }),
             ..View::default()
         });
         let (uptime, leader, problems, announced) = Default::default();

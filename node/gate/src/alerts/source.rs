@@ -55,7 +55,7 @@ impl ProblemSource {
     /// The problems whose alerts fire, and are neither recovering nor silenced. Only for the leader.
     pub fn lasting<'a>(&self, table: &'a Alerts, now: Timestamp) -> Vec<&'a AlertProblem> {
         let recovering = self.recovering.lock().unwrap_or_else(PoisonError::into_inner);
-        let firing = table.firing().map(|it| &it.problem);
+        let firing = table.firing().map(|it| &it.problem).filter(|it| it.caused_by.is_none());
         let lasting = firing.filter(|it| !recovering.contains(&it.key()));
         lasting.filter(|it| Policy(table).silenced_until(it, now).is_none()).collect()
     }

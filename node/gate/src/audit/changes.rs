@@ -122,7 +122,10 @@ fn of_op(view: &View, op: &Op) -> Option<Changed> {
         }
         Op::Alerts(edit) => match &**edit {
             AlertEdit::AddChannel(it) => {
-                changed(CREATE, None, format!("alert channel {}", it.name))
+                changed(CREATE, it.tenant(), format!("alert channel {}", it.name))
+            }
+            AlertEdit::RemoveTenantChannel(tenant, name) => {
+                changed(DELETE, Some(tenant), format!("alert channel {name}"))
             }
             AlertEdit::RemoveChannel(name) => {
                 changed(DELETE, None, format!("alert channel {name}"))

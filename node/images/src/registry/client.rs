@@ -9,13 +9,13 @@ use http::request::Builder;
 use swarm_web::address::Address;
 use swarm_web::dial::late;
 use swarm_web::exchange::{Body, Content, exchange};
+use swarm_web::fence::{Fence, checked};
 use swarm_web::pool::Pool;
 use swarm_web::proxy::Proxies;
 use swarm_web::route::Route;
 use swarm_web::tls::Tls;
 use tokio::time::timeout;
 
-use super::fence::{Fence, checked};
 use super::mirrors::Mirrors;
 use super::pauses::Pauses;
 use super::tokens::Tokens;
@@ -46,7 +46,8 @@ impl Client {
         let (proxy, mut addresses) = (self.proxies.to(to), None);
         // The check precedes the pool, which may hold a connection to a mirror.
         if let Some(fence) = fence {
-            let found = timeout(self.patience, Box::pin(checked(fence, to, proxy.is_some()))).await;
+            let found = checked(fence, (&to.host, to.port), proxy.is_some());
+            let found = timeout(self.patience, Box::pin(found)).await;
             addresses = Some(found.map_err(|_late| late(self.patience))??);
         }
         let route = Route { to, addresses: addresses.as_deref(), proxy, tls: &self.tls };

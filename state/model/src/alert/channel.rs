@@ -87,6 +87,18 @@ impl AlertChannel {
     pub fn tenant(&self) -> Option<&Namespace> {
         self.owner.as_ref().map(|it| &it.namespace)
     }
+
+    /// Its name, after that of its tenant.
+    pub fn title(&self) -> String {
+        self.tenant().map_or_else(|| self.name.to_string(), |it| format!("{it}/{}", self.name))
+    }
+
+    /// Whether `alert` concerns it. The cluster hears only of causes, and a tenant also of their effects on it.
+    pub fn gets(&self, Alert { problem, since, .. }: &Alert) -> bool {
+        self.owner.as_ref().map_or(problem.caused_by.is_none(), |it| {
+            problem.namespace.as_ref() == Some(&it.namespace) && *since >= it.since
+        })
+    }
 }
 
 /// The tenant to whose alerts a channel is limited.

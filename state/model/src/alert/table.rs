@@ -1,4 +1,4 @@
-//! The table of alerts. Each part has a fixed limit, or a fixed number of entries for each service and node.
+//! The table of alerts. Each part has a fixed limit, or a fixed number of entries for each service, node and tenant.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +12,17 @@ use super::problem::{Alert, AlertKey, AlertProblem, AlertTarget};
 use super::rule::{AlertRule, AlertRuleSpec};
 use super::settings::{AlertSettingsSpec, AlertSilence};
 use crate::id::{NodeId, ServiceId};
+use crate::namespace::Namespace;
 use crate::units::Timestamp;
 
 /// The period in which messages are counted.
 pub const HOUR: Duration = Duration::from_secs(3600);
 const CHANNELS_MAX: usize = 32;
+const TENANT_CHANNELS_MAX: usize = 4;
 const RESOLVED_MAX: usize = 100;
-/// The number of alerts in all waiting messages.
+/// The number of alerts in the waiting messages of the cluster, and in those of each tenant.
 const WAITING_MAX: usize = 4000;
+const TENANT_WAITING_MAX: usize = 100;
 
 /// Everything that the cluster stores about alerts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -64,6 +67,24 @@ impl Alerts {
     /// The channels that get messages.
     pub fn receivers(&self) -> impl Iterator<Item = &AlertChannel> {
         self.channels.iter().filter(|it| it.kind != ChannelKind::Heartbeat)
+    }
+
+    /// The channel with this name of a tenant, or else of the cluster.
+    pub fn channel(&self, tenant: Option<&Namespace>, name: &str) -> Option<&AlertChannel> {
+        self.channels.iter().find(|it| it.tenant() == tenant && it.name.as_str() == name)
+    }
+
+    /// The messages that `channel` has yet to deliver, oldest first.
+    pub fn waiting(&self, channel: &AlertChannel) -> impl Iterator<Item = &AlertMessage> {
+        let all = self.outbox.iter().filter(|_| channel.kind != ChannelKind::Heartbeat);
+        let all = all.map(|it| &**it).filter(|it| it.number > channel.done);
+        all.filter(|it| it.tenant.as_ref() == channel.tenant())
+    }
+
+    /// Removes the channels of a tenant, with their messages.
+    pub fn remove_tenant(&mut self, tenant: &Namespace) {
+        self.channels.retain(|it| it.tenant() != Some(tenant));
+        self.trim_outbox();
     }
 
     /// Applies an edit, and forgets the settings and reports of objects that no longer exist.
@@ -112,20 +133,37 @@ impl Alerts {
         self.rules.retain(|(service, _), _| service.map(AlertTarget::Service).is_none_or(&exists));
         self.silences.retain(|_, it| it.until > now && exists(it.target));
         self.reports.retain(|node, it| !it.is_empty() && exists(AlertTarget::Node(*node)));
-        let done = self.receivers().map(|it| it.done).min().unwrap_or(u64::MAX);
-        self.outbox.retain(|it| it.number > done);
-        while self.outbox.iter().map(|it| it.alerts.len()).sum::<usize>() > WAITING_MAX {
-            self.outbox.remove(0);
-        }
+        self.trim_outbox();
         Ok(())
     }
 
+    /// Drops the messages that all their channels have, and the oldest ones beyond the limit of their owner.
+    fn trim_outbox(&mut self) {
+        let mut owners = BTreeMap::<Option<Namespace>, (u64, usize)>::new();
+        for channel in self.receivers() {
+            let (done, _) = owners.entry(channel.tenant().cloned()).or_insert((channel.done, 0));
+            *done = channel.done.min(*done);
+        }
+        self.outbox.reverse();
+        self.outbox.retain(|message| {
+            let Some((done, count)) = owners.get_mut(&message.tenant) else { return false };
+            *count += message.alerts.len();
+            let most = if message.tenant.is_some() { TENANT_WAITING_MAX } else { WAITING_MAX };
+            message.number > *done && *count <= most
+        });
+        self.outbox.reverse();
+    }
+
     fn add_channel(&mut self, new: &AlertChannel) -> Result<(), String> {
-        if self.channels.iter().any(|it| it.name == new.name) {
+        if self.channel(new.tenant(), new.name.as_str()).is_some() {
             return Err(format!("channel {} already exists", new.name));
         }
-        if self.channels.len() >= CHANNELS_MAX {
-            return Err(format!("the cluster has {CHANNELS_MAX} channels: remove one first"));
+        let (owner, most) = match new.tenant() {
+            Some(_) => ("tenant", TENANT_CHANNELS_MAX),
+            None => ("cluster", CHANNELS_MAX),
+        };
+        if self.channels.iter().filter(|it| it.tenant() == new.tenant()).count() >= most {
+            return Err(format!("the {owner} has {most} channels: remove one first"));
         }
         self.channels.push(AlertChannel { done: self.steps, ..new.clone() });
         Ok(())
@@ -147,8 +185,10 @@ impl Alerts {
                 self.open.insert(*key, Arc::new(told));
             }
         }
-        if let Some(message) = &step.message {
+        for message in step.message.iter().chain(&step.excerpts) {
             self.outbox.push(Arc::new(AlertMessage { number: self.steps, ..message.clone() }));
+        }
+        if step.message.is_some() || !step.excerpts.is_empty() {
             self.sent.retain(|at| *at <= now && now.since(*at) < HOUR);
             self.sent.push(now);
         }

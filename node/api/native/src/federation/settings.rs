@@ -25,7 +25,7 @@ use swarm_model::tenant::TrustRules;
 use crate::data::{backup_policy, backups};
 use crate::errors::ApiError;
 use crate::images::image_trust;
-use crate::monitoring::{alerts, log_sinks};
+use crate::monitoring::{channels, log_sinks};
 use crate::state::Api;
 use crate::types::{BackupSettings, ChannelRequest, LogSinkRequest};
 
@@ -88,14 +88,9 @@ impl Setting {
         let state = match self {
             Self::Backups(_) => json!([CLUSTER, defaults::id(None)].map(policy)),
             Self::Autolock(_) => json!(api.backend.autolock().methods),
-            Self::Channel(new) => json!(
-                api.backend
-                    .alert_table()
-                    .channels
-                    .iter()
-                    .find(|it| it.name == new.name)
-                    .map(|it| it.id)
-            ),
+            Self::Channel(new) => {
+                json!(api.backend.alert_table().channel(None, new.name.as_str()).map(|it| it.id))
+            }
             Self::Sink(name, _) => {
                 json!(log_sinks::find(api, name.as_str()).ok().map(|(_, it)| it.meta.version))
             }
@@ -133,7 +128,7 @@ impl Setting {
             }
             Self::Channel(new) => {
                 Self::Channel(new.clone()).unset(api).await?;
-                Box::pin(alerts::store_channel(api, &api.own_write(), new)).await.map(drop)
+                Box::pin(channels::store(api, &api.own_write(), None, new)).await.map(drop)
             }
             Self::Sink(name, mut new) => {
                 // An update keeps what it leaves out, and the sink keeps its place in the logs.
@@ -158,8 +153,7 @@ impl Setting {
     async fn unset(&self, api: &Api) -> Result<(), ApiError> {
         let op = match self {
             Self::Channel(old) => {
-                let exists =
-                    api.backend.alert_table().channels.iter().any(|it| it.name == old.name);
+                let exists = api.backend.alert_table().channel(None, old.name.as_str()).is_some();
                 exists.then(|| Op::Alerts(Box::new(AlertEdit::RemoveChannel(old.name.clone()))))
             }
             Self::Sink(name, _) => log_sinks::find(api, name.as_str()).ok().map(|(id, old)| {

@@ -1,4 +1,4 @@
-//! `/v1/alerts`: problems and alerts, silences, rules, settings and channels.
+//! `/v1/alerts`: problems and alerts, silences, rules and settings.
 //!
 //! Reads come from the local replica unless they ask for `stale=false`, so they never wait for a quorum.
 
@@ -7,18 +7,17 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
-use swarm_access::Need::Right;
+use swarm_access::Need::{PerEntry, Right};
 use swarm_access::resources::{ALERT_CHANNELS, ALERTS, BACKUPS, CREATE, DELETE, GET, LIST, UPDATE};
 use swarm_alerts::{Policy, condition, one_line};
-use swarm_gate::alerts::destination::Destination;
 use swarm_model::alert::{
-    AlertChannel, AlertEdit, AlertRule, AlertRuleSpec, AlertSettingsSpec, AlertSilence,
-    AlertTarget, ChannelKind,
+    AlertEdit, AlertRule, AlertRuleSpec, AlertSettingsSpec, AlertSilence, AlertTarget,
 };
 use swarm_model::command::Op;
-use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::id::ServiceId;
 use swarm_model::units::{Timestamp, millis};
 
+use super::channels::{add_channel, channels, remove_channel, test_channel};
 use crate::errors::ApiError;
 use crate::serving::consistency::Read;
 use crate::serving::request::{Json, Params, Write};
@@ -27,14 +26,11 @@ use crate::serving::{answer, resolve, write_response};
 use crate::state::Api;
 #[cfg(test)]
 use crate::types::{AlertEntry, Written};
-use crate::types::{
-    AlertRuleEntry, AlertState, BackupResult, ChannelEntry, ChannelRequest, SilenceEntry,
-    SilenceRequest,
-};
+use crate::types::{AlertRuleEntry, AlertState, BackupResult, SilenceEntry, SilenceRequest};
 
 const SILENCE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
-type Answer = Result<Response, ApiError>;
+pub(super) type Answer = Result<Response, ApiError>;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -46,19 +42,19 @@ pub(crate) fn routes() -> Vec<Route> {
         delete("/v1/alerts/rules/{rule}", Right(UPDATE, ALERTS), reset_rule),
         get("/v1/alerts/settings", Right(GET, ALERT_CHANNELS), settings),
         post("/v1/alerts/settings", Right(UPDATE, ALERT_CHANNELS), set_settings),
-        get("/v1/alerts/channels", Right(LIST, ALERT_CHANNELS), channels),
-        post("/v1/alerts/channels", Right(CREATE, ALERT_CHANNELS), add_channel),
-        delete("/v1/alerts/channels/{name}", Right(DELETE, ALERT_CHANNELS), remove_channel),
-        post("/v1/alerts/channels/{name}/test", Right(UPDATE, ALERT_CHANNELS), test_channel),
+        get("/v1/alerts/channels", PerEntry(LIST, ALERT_CHANNELS), channels),
+        post("/v1/alerts/channels", PerEntry(CREATE, ALERT_CHANNELS), add_channel),
+        delete("/v1/alerts/channels/{name}", PerEntry(DELETE, ALERT_CHANNELS), remove_channel),
+        post("/v1/alerts/channels/{name}/test", PerEntry(UPDATE, ALERT_CHANNELS), test_channel),
         post("/v1/backup/result", Right(CREATE, BACKUPS), backup_result),
     ]
 }
 
-async fn read(api: &Api, params: &Params) -> Result<Read, ApiError> {
+pub(super) async fn read(api: &Api, params: &Params) -> Result<Read, ApiError> {
     Read::new(api, params.switch("stale")?.or(Some(true))).await
 }
 
-async fn commit(api: &Api, write: &Write, id: &str, edit: AlertEdit) -> Answer {
+pub(super) async fn commit(api: &Api, write: &Write, id: &str, edit: AlertEdit) -> Answer {
     edit.validate().map_err(ApiError::invalid)?;
     let applied = api.propose(write, Op::Alerts(Box::new(edit))).await?;
     api.view_at(applied.revision).await;
@@ -236,95 +232,6 @@ pub(crate) async fn set_settings(
 ) -> Answer {
     params.allow(&[])?;
     commit(&api, &write, "settings", AlertEdit::Settings(spec)).await
-}
-
-/// Lists the channels.
-#[cfg_attr(test, utoipa::path(get, path = "/v1/alerts/channels", tag = "alerts",
-    params(("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the current state", body = Vec<ChannelEntry>))))]
-pub(crate) async fn channels(State(api): State<Api>, params: Params) -> Answer {
-    let read = read(&api, params.allow(&["stale"])?).await?;
-    let table = api.backend.alert_table();
-    let entry = |AlertChannel { name, kind, host, done, delivered_at, error, .. }| {
-        let waiting =
-            table.outbox.iter().filter(|it| it.number > done && kind != ChannelKind::Heartbeat);
-        ChannelEntry { name, kind, host, waiting: waiting.count(), delivered_at, error }
-    };
-    Ok(read.answer(&table.channels.iter().cloned().map(entry).collect::<Vec<_>>()))
-}
-
-/// Adds a channel.
-#[cfg_attr(test, utoipa::path(post, path = "/v1/alerts/channels", tag = "alerts", request_body = ChannelRequest,
-    responses((status = 200, description = "done", body = Written))))]
-pub(crate) async fn add_channel(
-    State(api): State<Api>,
-    params: Params,
-    write: Write,
-    Json(request): Json<ChannelRequest>,
-) -> Answer {
-    params.allow(&[])?;
-    store_channel(&api, &write, request).await
-}
-
-pub(crate) async fn store_channel(api: &Api, write: &Write, request: ChannelRequest) -> Answer {
-    let ChannelRequest { name, kind, url, from, to, authorities } = request;
-    let destination = Destination { url, from, to, authorities };
-    let host = one_line(&destination.validate(kind).map_err(ApiError::invalid)?);
-    let plain = serde_json::to_vec(&destination).expect("a destination consists of texts");
-    let id = ObjectId::from_raw(api.backend.draw_id());
-    let sealed = api.backend.seal(id, plain.into()).await.map_err(|error| api.refused(error))?;
-    let channel = AlertChannel {
-        id,
-        name: name.clone(),
-        kind,
-        host,
-        sealed,
-        done: 0,
-        delivered_at: None,
-        error: String::new(),
-        owner: None,
-    };
-    commit(api, write, name.as_str(), AlertEdit::AddChannel(channel)).await
-}
-
-async fn channel(api: &Api, name: &str) -> Result<AlertChannel, ApiError> {
-    api.barrier().await.ok();
-    let found =
-        api.backend.alert_table().channels.iter().find(|it| it.name.as_str() == name).cloned();
-    found.ok_or_else(|| {
-        ApiError::no_route(format!("channel {name} not found: see `swarm alert channel ls`"))
-    })
-}
-
-/// Removes a channel, with the messages that wait for it.
-#[cfg_attr(test, utoipa::path(delete, path = "/v1/alerts/channels/{name}", tag = "alerts",
-    params(("name" = String, Path)),
-    responses((status = 200, description = "done", body = Written))))]
-pub(crate) async fn remove_channel(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-    params: Params,
-    write: Write,
-) -> Answer {
-    params.allow(&[])?;
-    commit(&api, &write, &name, AlertEdit::RemoveChannel(channel(&api, &name).await?.name)).await
-}
-
-/// Sends a test message from this manager, and waits up to 20 s for the receiver.
-#[cfg_attr(test, utoipa::path(post, path = "/v1/alerts/channels/{name}/test", tag = "alerts",
-    params(("name" = String, Path)),
-    responses((status = 200, description = "done"))))]
-pub(crate) async fn test_channel(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-    params: Params,
-) -> Answer {
-    params.allow(&[])?;
-    let channel = channel(&api, &name).await?;
-    // Clients would repeat the request after a status of 503.
-    let failed = |why| ApiError::conflict(format!("cannot send to channel {name}: {why}"));
-    api.backend.test_channel(channel).await.map_err(failed)?;
-    Ok(answer::written_json("{}"))
 }
 
 /// Tells the rules about backups whether the client has stored a backup.

@@ -2,6 +2,7 @@
 
 pub(crate) mod alerts;
 pub(crate) mod audit_search;
+pub(crate) mod channels;
 pub(crate) mod checkup;
 pub(crate) mod disk_usage;
 pub(crate) mod disk_writes;

@@ -7,22 +7,24 @@ use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use swarm_web::address::Address;
-use swarm_web::dial::host_addresses;
+use crate::dial::host_addresses;
 
-/// Decides which addresses the client may connect to. The hosts of mirrors are exempt.
+/// Decides which addresses a client may connect to.
 pub trait Fence: Debug + Send + Sync {
     /// Why `address` must not be reached; `None` if it may.
     fn refusal(&self, address: IpAddr) -> Option<String>;
 }
 
-/// The addresses of `server`, if `fence` allows all of them. Behind a proxy, a name may have none.
-pub(super) async fn checked(
+/// The addresses of `host`, if `fence` allows all of them. Behind a proxy, a name may have none.
+///
+/// # Errors
+/// When the name is unknown, or the fence refuses one of its addresses.
+pub async fn checked(
     fence: &dyn Fence,
-    server: &Address,
+    (host, port): (&str, u16),
     has_proxy: bool,
 ) -> io::Result<Vec<SocketAddr>> {
-    let found = match host_addresses(&server.host, server.port).await {
+    let found = match host_addresses(host, port).await {
         Err(_unknown) if has_proxy => Vec::new(),
         found => found?,
     };
