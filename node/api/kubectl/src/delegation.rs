@@ -4,7 +4,8 @@
 use http::StatusCode;
 use serde_json::Value;
 use swarm_access::Action;
-use swarm_access::resources::{DELETE, PATCH, UPDATE};
+use swarm_access::resources::{DELETE, PATCH, UPDATE, VOLUMES};
+use swarm_kube::dormant::{WHEN_DELETED, WHEN_SCALED};
 use swarm_model::resource::ResourceKey;
 
 use crate::admission::Review;
@@ -37,6 +38,16 @@ pub(crate) fn check_write(review: &Review<'_>, new: &Value) -> Result<(), Error>
     if expires && (review.old.is_some() || adopts(node, target)) {
         let why = |denial| refusal(format!("this change lets the cluster delete it, and {denial}"));
         rights.check(&Action::on_key(DELETE, &key)).map_err(why)?;
+    }
+    // The templates and the ordinals decide which claims a policy deletes.
+    let deletes_claims = |when| {
+        new.pointer(when).is_some_and(|it| it == "Delete")
+            && (sets(when) || sets("/spec/volumeClaimTemplates") || sets("/spec/ordinals"))
+    };
+    if key.kind == "StatefulSet" && [WHEN_DELETED, WHEN_SCALED].into_iter().any(deletes_claims) {
+        let why = |denial| refusal(format!("its retention policy deletes claims, and {denial}"));
+        let claims = Action::new(DELETE, VOLUMES, key.namespace.parse().ok().as_ref());
+        rights.check(&claims).map_err(why)?;
     }
     if key.kind == "HorizontalPodAutoscaler" && sets("/spec") {
         // The translation ignores the `apiVersion` of the target.

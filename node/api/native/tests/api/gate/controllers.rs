@@ -94,3 +94,25 @@ async fn a_time_to_live_and_an_autoscaler_need_the_rights_for_their_effects() {
     }
     editor.ok(create, &autoscaler).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_retention_policy_needs_the_right_to_delete_claims() {
+    let (root, editor) = tenants().await;
+    let user = writer(&root, &["statefulsets"]).await;
+    let (sets, why) =
+        ("/apis/apps/v1/namespaces/shop/statefulsets", "may not delete persistentvolumeclaims");
+    for (name, when) in [("a", "whenDeleted"), ("b", "whenScaled")] {
+        let mut set = deployment(name);
+        set["kind"] = "StatefulSet".into();
+        let policy = json!({"persistentVolumeClaimRetentionPolicy": {when: "Delete"}});
+        let (patch, one) = (json!({"spec": policy}), format!("PATCH {sets}/{name}"));
+        user.ok(&format!("POST {sets}"), &set).await;
+        user.refused(&one, &patch, why).await;
+        editor.ok(&one, &patch).await;
+        user.ok(&one, &json!({"spec": {"replicas": 2}})).await;
+
+        set["metadata"]["name"] = "new".into();
+        set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({when: "Delete"});
+        user.refused(&format!("POST {sets}"), &set, why).await;
+    }
+}
