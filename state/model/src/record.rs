@@ -17,7 +17,7 @@ pub const COPIES: &str = "data/";
 
 /// Begins the keys `autolock/unread/ID`, which mark the unlock keys that no user has read yet.
 pub const UNREAD_KEYS: &str = "autolock/unread/";
-/// Begins the keys for the releases of stacks and the progress of hooks.
+/// Begins the keys for the releases of stacks, the progress of hooks, and the backups that users have started.
 pub const DEPLOYS: &str = "deploy/";
 
 /// All records, by key. A key is a path, such as `site/berlin-7`.

@@ -1,4 +1,4 @@
-//! Makes, lists and restores snapshots and backups. Only a restore needs a quorum.
+//! Makes, lists and restores snapshots and backups. Only a restore and a user's backup need a quorum.
 
 use std::collections::BTreeSet;
 
@@ -184,7 +184,7 @@ pub(crate) async fn run_now(
 ) -> Result<Response, ApiError> {
     let is_admin = api.backend.rights().is_admin();
     if !is_admin {
-        backup_starts::admit(api, id, options)?;
+        Box::pin(backup_starts::admit(api, id, options)).await?;
     }
     let nodes = match id {
         CLUSTER => vec![api.backend.consensus().leader.unwrap_or(api.backend.node_id())],

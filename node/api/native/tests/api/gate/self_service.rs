@@ -1,6 +1,8 @@
 //! What the users of a tenant do without an administrator, and what their refusals advise.
 
 use serde_json::{Value, json};
+use swarm_gate::backend::Replica as _;
+use swarm_model::alert::AlertChannel;
 
 use super::kubernetes::object;
 use super::tenants::tenants;
@@ -114,7 +116,45 @@ async fn users_neither_flush_nor_flood_a_target() {
     for _ in 0..6 {
         editor.refused(start, &json!({}), "no node has data").await;
     }
-    editor.refused(start, &json!({}), "at most 6 backups").await;
-    tokio::time::advance(std::time::Duration::from_secs(24 * 3600)).await;
+    editor.restarted().refused(start, &json!({}), "at most 6 backups").await;
+    root.fake.set_clock(root.fake.now().as_millis() + 24 * 3_600_000);
     editor.refused(start, &json!({}), "no node has data").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_manages_the_channels_of_its_tenant_alone() {
+    const ALL: &str = "/v1/alerts/channels";
+    let (root, editor) = tenants().await;
+    let owner = root.user("lead", &["owner shop"]).await;
+    let hook = |name: &str, host: &str| {
+        let url = format!("https://{host}.example");
+        json!({"Name": name, "Kind": "webhook", "URL": url})
+    };
+    let (add, remove) = (&format!("POST {ALL}"), &format!("DELETE {ALL}/hook"));
+    let users = [(&root, "cluster"), (&owner, "shop"), (&root.within("blog"), "blog")];
+    for (user, host) in users {
+        user.ok(add, &hook("hook", host)).await;
+    }
+    for (user, host) in users {
+        let all = user.get(ALL).await;
+        assert_eq!((&all[0]["Host"], &all[1]), (&json!(format!("{host}.example")), &Value::Null));
+    }
+    editor.refused(add, &hook("a", "a"), "grant add owner --to user:dev -n shop").await;
+    for namespace in ["blog", "default", "*"] {
+        owner.within(namespace).refused(remove, &Value::Null, "403").await;
+    }
+    let rule = json!({"Verbs": ["*"], "Groups": ["swarm"], "Resources": ["alerts", "alertchannels/tenant"]});
+    root.ok("POST /v1/roles", &json!({"Name": "pager", "Rules": [rule]})).await;
+    root.user("pager", &["pager shop"]).await.refused(add, &hook("a", "a"), "pods/log").await;
+
+    owner.refused(add, &hook("a", &"a".repeat(20_000)), "at most 16 KiB").await;
+    for name in ["a", "b", "c"] {
+        owner.ok(add, &hook(name, "shop")).await;
+    }
+    owner.refused(add, &hook("d", "shop"), "the tenant has 4 channels").await;
+    owner.ok(remove, &Value::Null).await;
+    root.ok(remove, &Value::Null).await;
+    root.delete("/v1/namespaces/shop").await;
+    let left = Vec::from_iter(root.fake.view().alerts.channels.iter().map(AlertChannel::title));
+    assert_eq!(left, ["blog/hook"]);
 }

@@ -53,6 +53,12 @@ impl User {
         Self { fake, native, translators, tasks, headers: Vec::new() }
     }
 
+    /// The same client, on APIs that have forgotten all but the cluster's state.
+    pub(super) fn restarted(&self) -> Self {
+        let native = Native::new(self.fake.clone(), &Shutdown::default(), self.tasks.clone());
+        Self { native: native.for_caller(self.native.caller().clone()), ..self.clone() }
+    }
+
     pub(super) fn being(&self, caller: Caller) -> Self {
         Self { native: self.native.for_caller(caller), headers: Vec::new(), ..self.clone() }
     }
