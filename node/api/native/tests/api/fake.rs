@@ -12,8 +12,8 @@ use swarm_control::subnets::Routes;
 use swarm_distribution::NodeImages;
 use swarm_gate::audit::{AuditEntry, AuditQuery};
 use swarm_gate::backend::{
-    Applied, Consensus, Facts, Keys, LogsError, Membership, Monitoring, Networking, ProposeError,
-    ReadError, Replica, TaskLine, Traffic, Workloads,
+    Applied, Consensus, Facts, Keys, LocalContainers, LogsError, Membership, Monitoring,
+    Networking, ProposeError, ReadError, Replica, TaskLine, Traffic, Workloads,
 };
 use swarm_model::actor::Actor;
 use swarm_model::authority::NewAuthority;
@@ -89,6 +89,8 @@ pub(crate) struct Fake {
     clock: AtomicU64,
     /// The node's images; unset until a test sets them.
     pub(crate) images: OnceLock<NodeImages>,
+    /// The same for its containers.
+    pub(crate) containers: OnceLock<LocalContainers>,
     /// The port on which nginx listens on this node; unset until a test sets it.
     pub(crate) taken_port: OnceLock<HostPort>,
     /// The content of the folders on the other nodes; unset until a test sets it.
@@ -120,6 +122,7 @@ impl Fake {
             firewall: OnceLock::new(),
             clock: AtomicU64::new(1_000_000),
             images: OnceLock::new(),
+            containers: OnceLock::new(),
             taken_port: OnceLock::new(),
             folders: OnceLock::new(),
             routes: OnceLock::new(),
@@ -562,6 +565,10 @@ impl Networking for Fake {
 impl Workloads for Fake {
     fn images(&self) -> Option<NodeImages> {
         self.images.get().cloned()
+    }
+
+    fn containers(&self) -> Option<LocalContainers> {
+        self.containers.get().cloned()
     }
 
     fn folder_content(&self, node: NodeId, _paths: Vec<String>) -> BoxFuture<'_, Option<Contents>> {

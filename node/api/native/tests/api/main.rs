@@ -9,6 +9,7 @@ mod events;
 mod fake;
 mod folders;
 mod gate;
+mod idle_containers;
 mod images;
 mod input;
 mod logs;

@@ -1,11 +1,17 @@
 //! A name that is used again brings back no right and no history.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use swarm_gate::backend::Replica as _;
+use swarm_model::alert::{Alert, AlertEdit, AlertStep};
+use swarm_model::command::Op;
 
 use super::kubernetes::{binding, object};
 use super::tenants::tenants;
 use super::world::{User, service, token};
+use crate::idle_containers::IdleContainers;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const SECRETS: &str = "GET /api/v1/namespaces/shop/secrets";
@@ -102,6 +108,54 @@ async fn a_new_tenant_inherits_no_event_sink_policy_or_binding() {
         let (_, events) = user.send("GET /v1/events?since=0", &Value::Null).await;
         assert!(events.contains("present") && events.contains("former") == sees_former, "{events}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dockers_events_show_no_container_of_a_former_tenant() {
+    let (root, former) = tenants().await;
+    root.fake.containers.set(Arc::new(IdleContainers)).unwrap();
+    // The cluster records the creation, and only this node the stop.
+    let stop = async |user: &User, name: &str| {
+        let request =
+            json!({"Name": name, "TaskTemplate": service(name, &json!({}))["TaskTemplate"]});
+        user.ok("POST /v1/containers/create", &request).await;
+        let id = root.fake.service(name);
+        root.fake.must(Op::StartRun { id });
+        user.ok(&format!("POST /containers/{name}/stop"), &Value::Null).await;
+        id
+    };
+    let id = stop(&former, "former").await;
+    root.fake.must(Op::RemoveService { id });
+    root.fake.forget(id);
+    root.delete("/v1/namespaces/shop?force=true").await;
+    root.ok("POST /v1/namespaces", &json!({"Name": "shop"})).await;
+    let heir = root.user("heir", &["editor shop"]).await;
+    stop(&heir, "present").await;
+    for (user, sees_former) in [(heir, false), (root.within("shop"), true)] {
+        let (_, events) = user.send("GET /events?since=1", &Value::Null).await;
+        for action in ["\"create\"", "\"stop\""] {
+            let has = |name| events.lines().any(|it| it.contains(name) && it.contains(action));
+            assert_eq!([has("present"), has("former")], [true, sees_former], "{action}: {events}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_tenants_channel_gets_no_alert_of_the_former_one() {
+    let (root, _editor) = tenants().await;
+    let (shop, at) = ("shop".parse().unwrap(), root.fake.now());
+    let problem = swarm_alerts::federation::fleet_empty(&shop, "former");
+    let (ended_at, told_at, first_rule) = (None, None, None);
+    let alert = Alert { problem, since: at, changed_at: Some(at), ended_at, told_at, first_rule };
+    let step = AlertStep { changed: vec![alert.clone()], ..AlertStep::default() };
+    root.fake.must(Op::Alerts(AlertEdit::Step(step).into()));
+    root.delete("/v1/namespaces/shop?force=true").await;
+    root.ok("POST /v1/namespaces", &json!({"Name": "shop"})).await;
+    let hook = json!({"Name": "hook", "Kind": "webhook", "URL": "https://shop.example"});
+    root.within("shop").ok("POST /v1/alerts/channels", &hook).await;
+    let channel = root.fake.view().alerts.channels[0].clone();
+    let later = Alert { since: at.after(Duration::from_secs(1)), ..alert.clone() };
+    assert!(!channel.gets(&alert) && channel.gets(&later));
 }
 
 #[tokio::test(start_paused = true)]
