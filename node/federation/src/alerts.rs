@@ -7,7 +7,7 @@ use std::sync::Arc;
 use swarm_alerts::Policy;
 use swarm_alerts::federation::{self as problems, Told};
 use swarm_fleet::agent::Installed;
-use swarm_fleet::{FleetId, FleetPhase, Reports as _, SiteAdmission, SiteProblem, Stage};
+use swarm_fleet::{FleetId, FleetPhase, LOCAL, Reports as _, SiteAdmission, SiteProblem, Stage};
 use swarm_gate::alerts::source::FindProblems;
 use swarm_model::access::hub::HubTerms;
 use swarm_model::alert::{AlertProblem, AlertRule, Alerts};
@@ -81,9 +81,12 @@ fn of_fleets(fed: &Federation) -> Vec<AlertProblem> {
 /// The fleets whose services are down on sites with a link. The other sites have their own alert.
 fn of_services(fed: &Federation) -> Vec<AlertProblem> {
     let (hub, reports, mut unhealthy) = (fed.hub(), hub::reports(fed), BTreeMap::new());
+    let upgrade = FleetId::upgrade();
     for (name, _) in hub.sites() {
         let all = reports.summary(name).filter(|it| !it.held).into_iter().flat_map(|it| &it.fleets);
-        for report in all.filter(|it| it.is_unhealthy()) {
+        // An upgrade has no services. It is unhealthy while a node is down, which the site tells anyway.
+        let all = all.filter(|it| it.running.is_some() && !it.healthy && it.fleet != upgrade);
+        for report in all.filter(|it| it.stage != Stage::Applying) {
             if reports.is_online(name) && hub.selects(&report.fleet, name) {
                 let (count, ..) =
                     unhealthy.entry(&report.fleet).or_insert((0, name, &report.message));
@@ -109,7 +112,10 @@ fn told_by_sites(fed: &Federation) -> Vec<AlertProblem> {
     let releases = BTreeMap::from_iter(going.map(|(id, it)| (id, it.release)));
     let mut all = Vec::new();
     for (name, _) in hub.sites().filter(|(_, it)| it.admission == SiteAdmission::Approved) {
-        let Some(summary) = reports.summary(name) else { continue };
+        // The hub is its own first site, and has that site's problems already.
+        let Some(summary) = reports.summary(name).filter(|_| name.as_str() != LOCAL) else {
+            continue;
+        };
         let failed = summary.fleets.iter().filter(|it| {
             matches!(it.stage, Stage::Restoring | Stage::Failed | Stage::Refused)
                 && releases.get(&it.fleet) == Some(&it.number)

@@ -143,11 +143,6 @@ pub enum Stage {
 }
 
 impl FleetReport {
-    /// Whether a release has run here, and its services are not healthy now.
-    pub fn is_unhealthy(&self) -> bool {
-        self.running.is_some() && !self.healthy && self.stage != Stage::Applying
-    }
-
     /// Whether the release has passed its soak, and a service that it answers for is not healthy now.
     pub fn has_relapsed(&self) -> bool {
         // A site that has not looked at its services yet gives no reason.

@@ -70,6 +70,8 @@ async fn each_trouble_of_sites_and_rollouts_gives_one_message_and_series() -> Re
     hub.shows(scrape, "swarm_sites{state=\"cloned\"} 1").await?;
     let seen = hub.run(&get("shop", "/v1/alerts?resolved=true")).await?;
     ensure!(seen.trim() == "[]", "a tenant sees {seen}");
+    let seen = hub.run("swarm alert ls --all").await?;
+    ensure!(!seen.contains("Site local"), "the hub repeats its own alerts: {seen}");
     Box::pin(recover(&mut lab.hub)).await
 }
 
@@ -112,10 +114,8 @@ async fn a_lost_node_under_a_fleet_is_one_problem_of_the_hub() -> Result<()> {
     hub.run("swarm fleet deploy pos -f app.yaml --sites kind==store --soak 0s").await?;
 
     site.cluster.node(1).lose_machine()?;
-    site.shows("swarm alert ls | grep node-down", "firing").await?;
-    hub.shows("swarm site inspect berlin | tr -d ' '", r#""Alerts":1"#).await?;
-    let shown = hub.shows("swarm alert ls", "berlin: node ").await?;
-    ensure!(shown.contains("fleet-unhealthy") && !shown.contains("site-critical"), "{shown}");
+    let shown = hub.shows("swarm alert ls", "affected: pos_app").await?;
+    ensure!(shown.lines().filter(|it| it.contains("berlin")).count() == 1, "{shown}");
     Ok(())
 }
 

@@ -234,7 +234,7 @@ impl Driver<'_> {
                 report.message.clone_from(what);
             }
         }
-        summary.problems = facts::problems(jobs.fed, &view, &mut summary);
+        summary.problems = facts::problems(jobs.fed, &view, &summary.fleets);
         jobs.control.summary.send_replace(Some(summary.bounded()));
         Ok(())
     }

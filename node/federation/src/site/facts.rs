@@ -2,15 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use swarm_alerts::shortage;
-use swarm_control::node_names::NodeNames;
-use swarm_fleet::{FleetReport, SiteFacts, SiteProblem, Summary};
+use swarm_fleet::{FleetReport, SiteFacts, SiteProblem};
 use swarm_model::access::hub::{HubRights, HubTerms};
-use swarm_model::alert::{AlertProblem, AlertRule, AlertSeverity, AlertTarget};
+use swarm_model::alert::{AlertProblem, AlertRule, AlertSeverity};
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Reachability;
 use swarm_model::ordering::OrderBy as _;
-use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use super::records;
@@ -58,36 +55,13 @@ fn is_for_hub(terms: &HubTerms, view: &View, rule: AlertRule, place: Option<&Nam
         || place.is_some_and(|it| terms.mark(view, it).is_some())
 }
 
-/// Names the lost nodes in the reports of the fleets that they make unhealthy, and returns these nodes. The hub's
-/// alert about the fleet then stands for them.
-fn name_lost_nodes(view: &View, fleets: &mut [FleetReport], now: Timestamp) -> Vec<AlertTarget> {
-    let mut all = Vec::new();
-    for report in fleets.iter_mut().filter(|it| it.is_unhealthy()) {
-        let Some(home) = records::home(view, &report.fleet) else { continue };
-        let causes = home.services(view).filter_map(|it| shortage(view, it, now)?.caused_by);
-        for cause in BTreeSet::from_iter(causes) {
-            let AlertTarget::Node(id) = cause else { continue };
-            report.message =
-                format!("node {} is down; {}", NodeNames::of(view).get(id), report.message);
-            all.push(cause);
-        }
-    }
-    all
-}
-
-/// The alerts of this site, worst first. The hub learns of failed releases and unhealthy fleets from `summary`.
-pub(super) fn problems(fed: &Federation, view: &View, summary: &mut Summary) -> Vec<SiteProblem> {
+/// The alerts of this site, worst first. The hub learns of failed releases and unhealthy fleets from `fleets`.
+pub(super) fn problems(fed: &Federation, view: &View, fleets: &[FleetReport]) -> Vec<SiteProblem> {
     let Some(source) = fed.host().backend().problem_source() else { return Vec::new() };
-    let lost = match summary.held {
-        true => Vec::new(),
-        false => name_lost_nodes(view, &mut summary.fleets, fed.host().now()),
-    };
-    let fleets = &summary.fleets;
     let is_covered = |problem: &AlertProblem| {
         let service = problem.target.service().and_then(|id| view.services.get(&id));
         let Some(spec) = service.map(|it| &it.spec) else {
-            return problem.rule == AlertRule::ReleaseFailed
-                || problem.rule == AlertRule::NodeDown && lost.contains(&problem.target);
+            return problem.rule == AlertRule::ReleaseFailed;
         };
         let covering =
             fleets.iter().filter(|it| !it.healthy || problem.rule == AlertRule::UpdateFailed);
