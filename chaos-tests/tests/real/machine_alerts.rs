@@ -76,9 +76,12 @@ async fn firewalls_and_an_address_without_a_holder_are_problems_until_they_are_m
 
     let closed = "nft 'add table inet own
         add chain inet own in { type filter hook input priority 0; }; add rule inet own in udp dport 4789 drop'";
-    site.output_on(1, closed).await?.ok()?;
-    let measured = "swarm network status >/dev/null 2>&1 || true; swarm alert ls";
+    for node in [0, 1] {
+        site.output_on(node, closed).await?.ok()?;
+    }
+    let measured = "swarm network status || true; swarm alert ls";
     site.shows(measured, "The port for networks is blocked").await?;
+    site.run("nft delete table inet own").await?;
     let closed = "nft 'flush chain inet own in
         add chain inet own pass { type filter hook forward priority 0; policy drop; }'";
     site.output_on(1, closed).await?.ok()?;

@@ -7,7 +7,7 @@ use swarm_chaos::real::{Cluster, Swarm, wait_until};
 use swarm_testing::Need;
 
 use crate::networks::run;
-use crate::support::SOON;
+use crate::support::{LONG, SOON};
 
 /// A Perl program that runs a command in which netfilter sockets cannot be opened. Its arguments are the numbers
 /// of the system calls `prctl` and `socket`, and then the command. strace cannot select calls by their arguments.
@@ -59,8 +59,10 @@ async fn a_node_without_nftables_names_the_feature_and_runs_tasks_without_a_netw
         log.contains(wanted).then_some(())
     })
     .await?;
+    // After a restart, new rules wait until a user has used their format.
+    run(&dir, "alert rule set network-fault --for 1s").await?;
     run(&dir, "alert settings --group 1s").await?;
-    wait_until("a problem names the feature", SOON, async || {
+    wait_until("a problem names the feature", LONG, async || {
         run(&dir, "alert ls").await.ok()?.contains(wanted).then_some(())
     })
     .await?;
