@@ -2,25 +2,36 @@
 //! in values.
 
 use super::budget::Budget;
+use super::diagnostic::{Notes, Place};
 use super::variables::replace;
 use crate::byte_order_mark;
 
 /// A function that looks up the value of a variable.
 pub(super) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
 
+/// The warning about unset variables. It names the value's own variable, as the unset name may be part of a
+/// password.
+const SHORTENED: &str = "`$NAME` is left out of these values, because NAME is not set; put a value \
+    in single quotes to keep its `$`";
+
 /// The variables of a file, in file order. A name without `=` takes its value from `values`. A value may refer to
-/// variables that are defined on earlier lines.
+/// variables that are defined on earlier lines. `notes` gets a warning for a value that refers to an unset one.
 ///
 /// # Errors
 /// The number of the invalid line, and the reason.
 pub(super) fn parse(
-    text: &str,
+    (text, file): (&str, &Place),
     values: Values<'_>,
     budget: &Budget,
+    notes: &mut Notes,
 ) -> Result<Vec<(String, String)>, (usize, String)> {
     byte_order_mark::refuse_within_lines(text)?;
-    let mut reader = Reader { rest: text, line: 1, values, budget, found: Vec::new() };
+    let mut reader =
+        Reader { rest: text, line: 1, values, budget, found: Vec::new(), unset_in: None };
     while reader.statement().map_err(|reason| (reader.line, reason))? {
+        if let Some((line, (name, _))) = reader.unset_in.take().zip(reader.found.last()) {
+            notes.warn_about(&file.at(line), SHORTENED, name);
+        }
         budget.spend(0).map_err(|reason| (reader.line, reason))?;
     }
     Ok(reader.found)
@@ -57,6 +68,8 @@ struct Reader<'a> {
     values: Values<'a>,
     budget: &'a Budget,
     found: Vec<(String, String)>,
+    /// The line of the last value, if that value refers to an unset variable.
+    unset_in: Option<usize>,
 }
 
 impl<'a> Reader<'a> {
@@ -122,12 +135,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Replaces the variables in a value.
-    fn replaced(&self, text: &str) -> Result<String, String> {
+    fn replaced(&mut self, text: &str) -> Result<String, String> {
         let above = |name: &str| {
             let own = self.found.iter().rev().find(|(known, _)| known == name);
             (self.values)(name).or_else(|| own.map(|(_, value)| self.budget.copy(value)))
         };
-        replace(text, &above).map(|replaced| replaced.text)
+        let replaced = replace(text, &above)?;
+        self.unset_in = (!replaced.unset.is_empty()).then_some(self.line);
+        Ok(replaced.text)
     }
 }
 
@@ -178,7 +193,12 @@ mod tests {
     use super::*;
 
     fn parse(text: &str, values: Values<'_>) -> Result<Vec<(String, String)>, (usize, String)> {
-        super::parse(text, values, &Budget::default())
+        super::parse(
+            (text, &Place::file(".env")),
+            values,
+            &Budget::default(),
+            &mut Notes::default(),
+        )
     }
 
     fn own(name: &str) -> Option<String> {

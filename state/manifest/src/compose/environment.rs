@@ -27,7 +27,7 @@ impl Scope<'_> {
         let own: BTreeMap<String, String> = own.into_map();
         let mut all = BTreeMap::new();
         for file in service.item("env_file").map(Item::items).unwrap_or_default() {
-            let found = self.variables_of(file, &own, &all);
+            let found = self.variables_of(file, &own, &all, notes);
             let fault = |fault: Fault| fault.within("env_file");
             all.extend(notes.kept(found.map_err(fault)).unwrap_or_default());
         }
@@ -50,6 +50,7 @@ impl Scope<'_> {
         item: &Item,
         own: &BTreeMap<String, String>,
         before: &BTreeMap<String, String>,
+        notes: &mut Notes,
     ) -> Result<Vec<(String, String)>, Fault> {
         let (path, is_required, format) = match &item.value {
             Value::Fields(_) => {
@@ -70,7 +71,7 @@ impl Scope<'_> {
             self.variables.value(name).or_else(known)
         };
         let found = match format {
-            None | Some("") => dotenv::parse(&text, &values, budget),
+            None | Some("") => dotenv::parse((&text, &Place::file(path)), &values, budget, notes),
             Some("raw") => dotenv::raw(&text, &values),
             Some(other) => return Err(item.fault(format!("the format {other} is unknown"))),
         };
@@ -85,7 +86,8 @@ impl Scope<'_> {
     ) -> BTreeMap<String, String> {
         let mut all = BTreeMap::new();
         for file in service.item("label_file").map(Item::items).unwrap_or_default() {
-            let found = self.labels_of(file, &all).map_err(|fault| fault.within("label_file"));
+            let found =
+                self.labels_of(file, &all, notes).map_err(|fault| fault.within("label_file"));
             all.extend(notes.kept(found).unwrap_or_default());
         }
         all.extend(service.labels("labels", notes));
@@ -98,11 +100,12 @@ impl Scope<'_> {
         &self,
         item: &Item,
         before: &BTreeMap<String, String>,
+        notes: &mut Notes,
     ) -> Result<Vec<(String, String)>, Fault> {
         let (path, budget) = (item.text()?, self.variables.budget);
         let text = self.counted_text(Path::new(path)).map_err(|reason| item.fault(reason))?;
         let values = |name: &str| before.get(name).map(|it| budget.copy(it));
-        dotenv::parse(&text, &values, budget)
+        dotenv::parse((&text, &Place::file(path)), &values, budget, notes)
             .map_err(|(line, reason)| Fault::new(&Place::file(path).at(line), reason))
     }
 

@@ -85,7 +85,8 @@ impl<'a> Loader<'a, '_> {
     pub(super) fn add_variables(&mut self, file: &Path, variables: &mut Variables<'a>) {
         let place = Place::file(&file.display().to_string());
         let Some(text) = self.text(&place, |host| host.text(file)) else { return };
-        let found = dotenv::parse(&text, &|name| variables.value(name), self.budget);
+        let found =
+            dotenv::parse((&text, &place), &|name| variables.value(name), self.budget, self.notes);
         let found = found.map_err(|(line, reason)| Fault::new(&place.at(line), reason));
         variables.add(self.notes.kept(found).unwrap_or_default());
     }

@@ -405,6 +405,18 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
 }
 
 #[test]
+fn a_value_that_loses_an_unset_variable_is_named_without_its_content() {
+    let values = "A=$OWN\nB='pa$word'\nC=${NONE:-x}\nPASSWORD=pa$word\n";
+    for (file, key) in [("own.env", ", env_file: own.env"), (".env", "")] {
+        let text = format!("services: {{web: {{image: a{key}}}}}");
+        let (_, warnings) = read(&[("c.yaml", &text), (file, values)]);
+        let [warning] = &warnings[..] else { panic!("{warnings:?}") };
+        assert!(warning.contains(&format!("{file}, line 4: `$NAME` is left out")), "{warning}");
+        assert!(warning.ends_with(": PASSWORD") && !warning.contains("word"), "{warning}");
+    }
+}
+
+#[test]
 fn an_image_with_an_unset_variable_is_refused_with_the_variable() {
     for (image, said) in [
         ("app:${NONE}", "is empty: the variable NONE is not set"),
