@@ -144,7 +144,7 @@ fn check_inputs(record: &Record) -> Result<(), String> {
         if !assignment.addresses.contains_key(&network.network) {
             return Err(format!(
                 "network {} has no free address: remove tasks, or create a network with a larger --subnet; \
-                     an update needs a spare address unless it has --update-order stop-first",
+                     an update with --update-order start-first needs a spare address",
                 network.name
             ));
         }

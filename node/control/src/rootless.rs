@@ -26,6 +26,21 @@ pub fn is_rootless(node: &Node) -> bool {
         && node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
 }
 
+/// Whether the tasks of `service` are containers, and the daemon of `node` does not run as root.
+pub(crate) fn lacks_root(service: &Service, node: &Node) -> bool {
+    service.template.runtime.container().is_some() && is_rootless(node)
+}
+
+/// Whether the containers of `service` stay away from nodes without root, because a node with root meets their
+/// constraints. Otherwise a node rejects them, so that the waiting command fails at once and says why.
+pub(crate) fn has_node_with_root(view: &View, service: &Service) -> bool {
+    let rules = &service.template.placement.constraints;
+    let is_able = |node: &Node| {
+        !node.is_witness() && !is_rootless(node) && rules.iter().all(|rule| rule.allows(node))
+    };
+    service.template.standalone().is_none() && view.nodes.values().any(|node| is_able(node))
+}
+
 /// Whether `task` is a host program on a node without root. Such a task can only be reached through the proxy.
 pub fn is_proxied(view: &View, task: &Task) -> bool {
     let node = task.node.and_then(|node| view.nodes.get(&node));

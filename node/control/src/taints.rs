@@ -6,6 +6,8 @@ use swarm_model::taint::{Effect, Taint};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
+use crate::rootless::{has_node_with_root, lacks_root};
+
 /// The strongest taint of `node` that `template` does not tolerate.
 pub(crate) fn untolerated<'a>(template: &TaskTemplate, node: &'a Node) -> Option<Taint<'a>> {
     let tolerations = template.runtime.container().and_then(|it| it.tolerations.as_ref());
@@ -28,8 +30,9 @@ pub(crate) fn effect(service: &Service, template: &TaskTemplate, node: &Node) ->
 }
 
 /// Whether the taints of `node` allow a new task of `service`.
-/// A node outside of the namespace's fence counts as tainted.
+/// A node outside of the namespace's fence counts as tainted, and so does one without root for a container.
 pub fn admits(view: &View, service: &Service, node: &Node) -> bool {
     effect(service, &service.template, node) < Some(Effect::NoSchedule)
         && view.namespaces.fence_of(service).check(node).is_ok()
+        && !(lacks_root(service, node) && has_node_with_root(view, service))
 }

@@ -17,8 +17,8 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::enforcer::meets_constraints;
+use crate::rootless::lacks_root;
 use crate::round_context::RoundContext;
-use crate::scheduler::explain::lacks_root;
 use crate::scheduler::{Scheduler, Wish};
 
 /// How long a transfer waits for a node that is down, as long as the users run.

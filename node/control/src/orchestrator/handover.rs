@@ -15,6 +15,7 @@ use super::permits::PlannedSlot;
 use super::placement_request::Old;
 use super::slot::{SlotPlan, is_stopping};
 use crate::enforcer::{Stance, is_staged};
+use crate::host_ports::listens_unpublished;
 use crate::round_context::{Host, RoundContext};
 use crate::volume_affinity::removed_writers;
 
@@ -78,7 +79,9 @@ pub(super) fn next<'a>(
         service.spec.has_identity()
             || moves_with_state(facts.view, service, plan.slot)
             || stops_first && other.template_version != keep.template_version
-            || is_staged(keep) && other.node == keep.node && lacks_own_room(facts.view, keep)
+            || is_staged(keep)
+                && other.node == keep.node
+                && (lacks_own_room(facts.view, keep) || listens_unpublished(service, other))
     };
     if let Some(old) = plan.old.filter(|old| excludes(old.task)) {
         let is_due = keep.status.state >= ObservedState::Ready && !plan.waits_for_others;

@@ -3,6 +3,7 @@
 //! The orchestrator chooses no nodes. The needed tasks are passed to the scheduler after all services have been
 //! handled.
 
+mod addresses;
 mod clock;
 pub(crate) mod completed;
 mod failure_text;
@@ -10,6 +11,7 @@ mod fallback;
 mod global;
 pub(crate) mod handover;
 pub(crate) mod job;
+mod obstacles;
 mod overlap;
 mod paced;
 mod permits;
@@ -22,7 +24,6 @@ mod slot;
 mod stage;
 mod surplus;
 mod template_choice;
-mod unmet_constraints;
 mod update;
 mod update_monitor;
 

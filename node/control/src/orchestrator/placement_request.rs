@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use swarm_model::id::{IdSource, NodeId, ServiceId, TaskId};
+use swarm_model::node::Node;
 use swarm_model::plan::NewTask;
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -13,10 +14,11 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
-use swarm_model::update::Order;
+use swarm_model::view::View;
 
-use crate::enforcer::Stance;
-use crate::scheduler::{Scheduler, Wish};
+use crate::enforcer::{Stance, meets_constraints, takes};
+use crate::host_ports::{may_stop_first, needs_port_of};
+use crate::scheduler::{Scheduler, Wish, is_rejection};
 
 /// All tasks to place in one call of `reconcile`.
 #[derive(Debug, Default)]
@@ -92,8 +94,9 @@ impl Old<'_> {
         match self.stance {
             Stance::Forbidden => true,
             Stance::Outdated => {
-                let may = service.update_order() != Some(Order::StartFirst) && !service.is_paused();
-                may && service.spec.rollout.is_none() && scheduler.fits_in_place(service, self.task)
+                may_stop_first(service)
+                    && !service.is_paused()
+                    && scheduler.fits_in_place(service, self.task)
             }
             Stance::Drained { .. }
             | Stance::Evicted { .. }
@@ -101,6 +104,23 @@ impl Old<'_> {
             | Stance::Lost
             | Stance::Held => false,
         }
+    }
+
+    /// Whether the new version is still to be tried on this task's node, where only a port keeps it out. The
+    /// port may be free on other nodes in name only, because a foreign program has it there.
+    pub(super) fn has_untried_place(&self, view: &View, service: &Service) -> bool {
+        let is_untried = |id: NodeId| {
+            let is_suitable =
+                |node: &Node| takes(view, service, node) && meets_constraints(service, node);
+            view.nodes.get(&id).is_some_and(|node| is_suitable(node))
+                && !view
+                    .tasks_on(id)
+                    .any(|it| it.service == service.id && is_rejection(it, service))
+        };
+        self.stance == Stance::Outdated
+            && !service.is_paused()
+            && needs_port_of(service, self.task)
+            && self.task.node.is_some_and(is_untried)
     }
 
     /// The node that a user asked to move the task to, if any. No other node is acceptable.

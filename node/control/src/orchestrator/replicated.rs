@@ -52,7 +52,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
     let mut freed = Vec::new();
     if live.len() > wanted {
         let slots = live.iter().map(|(_, plan)| (plan.slot, serving_node(plan)));
-        let surplus = surplus(round.facts.view, round.service, slots, live.len() - wanted);
+        let surplus = surplus(round.facts, round.service, slots, live.len() - wanted);
         let (over, spared) = live.into_iter().partition(|(_, plan)| surplus.contains(&plan.slot));
         (freed, live) = (over, spared);
         let ends = freed.iter().flat_map(|(tasks, _)| tasks.iter());
@@ -84,7 +84,7 @@ fn plan_paced<'a>(
     ending: &BTreeSet<u32>,
     replicas: u32,
 ) {
-    let (view, service, wanted) = (round.facts.view, round.service, replicas as usize);
+    let (service, wanted) = (round.service, replicas as usize);
     let range = rules.slot_offset + 1..=rules.slot_offset + replicas;
     let unwanted: BTreeSet<Slot> = if service.spec.has_identity() || rules.is_ordered {
         live.iter().map(|it| it.1.slot).filter(|it| !range.contains(&it.number())).collect()
@@ -92,7 +92,7 @@ fn plan_paced<'a>(
         let slots = live
             .iter()
             .map(|(_, it)| (it.slot, serving_node(it).filter(|_| paced::is_served(round, it))));
-        surplus(view, service, slots, live.len() - wanted)
+        surplus(round.facts, service, slots, live.len() - wanted)
     } else {
         BTreeSet::new()
     };

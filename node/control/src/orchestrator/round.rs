@@ -13,7 +13,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use super::handover::{self, Handover};
-use super::placement_request::{PlacementRequest, PlacementRequests};
+use super::placement_request::{PlacementRequest, PlacementRequests, Trial};
 use super::slot::{self, Next, SlotPlan};
 use super::update_monitor::unproven_until;
 use crate::anchoring::last_run;
@@ -87,6 +87,8 @@ impl<'a> Round<'a, '_> {
             voluntary: false,
             trial: plan.trial,
         };
+        need.wish.only_untried = plan.trial != Trial::Retry
+            && plan.old.is_some_and(|old| old.has_untried_place(view, plan.service));
         if let Some(keep) = plan.keep {
             if plan.old.is_some() {
                 let proven = unproven_until(self.facts, self.service, keep);

@@ -13,6 +13,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::update::Order;
 
+use super::addresses;
 use super::overlap::{Overlap, overlap};
 use super::placement_request::{Old, Seed, Trial};
 use super::update_monitor::{End, failed_under, given_up_under, is_unhealthy, unproven_until};
@@ -284,7 +285,11 @@ fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], old: Option
     for task in tasks.iter().copied() {
         let removed = task.desired == DesiredState::Remove;
         let in_the_way = removed || waits_for_old || is_current(task, service);
-        if in_the_way && delays_successor(facts, service, task) {
+        let has_the_address = || {
+            addresses::spare(facts.view, service, 1) == 0
+                && addresses::are_freed_by(facts.view, service, task)
+        };
+        if delays_successor(facts, service, task) && (in_the_way || has_the_address()) {
             return Next::Wait;
         }
         let newer = newest.is_none_or(|newest| recency(newest) < recency(task));
@@ -321,7 +326,7 @@ fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], old: Option
     if is_over || !ended_by_itself(last) || last.status.state == ObservedState::Orphaned {
         return create(successor_seed(last));
     }
-    if let Some(seed) = elsewhere(facts, service, last) {
+    if let Some(seed) = elsewhere(facts, service, last, old) {
         let voluntary = voluntary || outdated && seed.record.failed_update.is_some();
         return Next::Create { seed, voluntary };
     }
@@ -374,12 +379,20 @@ pub(super) fn successor_seed(last: &Task) -> Seed {
     Seed { record, not_before: last.not_before.filter(|_| waits) }
 }
 
-/// The seed for the successor of `last`, if `last` was rejected by its node and another node is left to try. The
-/// rejection counts neither as a restart nor as a failure of the version.
-pub(super) fn elsewhere(facts: RoundContext<'_>, service: &Service, last: &Task) -> Option<Seed> {
+/// The seed for the successor of `last`, if `last` was rejected by its node and another node is left to try,
+/// which may be that of `old`. The rejection counts neither as a restart nor as a failure of the version.
+pub(super) fn elsewhere(
+    facts: RoundContext<'_>,
+    service: &Service,
+    last: &Task,
+    old: Option<Old<'_>>,
+) -> Option<Seed> {
     let moves = is_rejection(last, service) && !is_bound(facts.view, service, last.slot);
     let untried = (service.id, service.template_version);
-    (moves && facts.untried.contains(&untried))
+    let in_place = |old: Old<'_>| {
+        last.restart.failed_update.is_none() && old.has_untried_place(facts.view, service)
+    };
+    (moves && (facts.untried.contains(&untried) || old.is_some_and(in_place)))
         .then_some(Seed { record: last.restart, not_before: None })
 }
 

@@ -19,9 +19,10 @@ use super::slot::{self, Next, SlotPlan};
 use super::update_monitor::is_unhealthy;
 use crate::enforcer::{Stance, is_staged, meets_constraints};
 use crate::holds;
+use crate::host_ports::outnumbers_nodes;
 use crate::round_context::{Gate, RoundContext, is_current};
 
-/// How long a rollback waits for a task to get a node, if the task's slot has no running task.
+/// How long a task waits for a node before its slot counts as [`Stage::Unplaced`].
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
 /// How long a new task waits for a node before its slot fails, if all suitable nodes are drained, paused or
 /// tainted. The delay gives the scheduler time to record why the task has no node.
@@ -41,8 +42,8 @@ pub(super) enum Stage {
     },
     /// The slot is updated, or nothing can be done for it.
     Done,
-    /// During a rollback, there is no node for the slot's new task. This does not count as a failure of the
-    /// version that the rollback restores.
+    /// The slot has no running task, and no node for its new one. That is no failure of the version in a rollback,
+    /// or if the service has more tasks than its nodes take.
     Unplaced,
     /// The slot's new task ended too early, or does not reach Running.
     Failed,
@@ -198,7 +199,9 @@ fn start(
         begun = begun.max(task.meta.updated_at.min(task.status.since));
     }
     let lacks_a_place = task.node.is_none() && plan.old.is_none() && !plan.ending;
-    if update.kind == UpdateKind::Rollback && lacks_a_place {
+    if lacks_a_place
+        && (update.kind == UpdateKind::Rollback || outnumbers_nodes(facts.view, service))
+    {
         return match over_at(facts, begun, PLACE_WITHIN) {
             Some(at) => Stage::Moving { until: Some(at), proven: false },
             None => Stage::Unplaced,

@@ -21,13 +21,13 @@ use swarm_model::update::{
 use super::clock::over_at;
 use super::completed::{REPEATS, would_repeat};
 use super::failure_text::{reason, with_cause, with_exposure};
+use super::obstacles::{never_ready, unmet_constraints};
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
 use super::rule::{SlotState, Step, step};
 use super::slot::{Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits, wants_permit};
-use super::unmet_constraints::unmet_constraints;
-use super::{Round, handover, retry};
+use super::{Round, addresses, handover, retry};
 use crate::anchoring::{forbids_return, has_run};
 use crate::enforcer::Stance;
 use crate::holds;
@@ -105,7 +105,9 @@ fn roll<'a>(
     let count = Tally { missing: missing.all, ..tally(round, update, slots) };
     let all = slots.len() + missing.all;
     let permille = usize::from(service.update_policy().max_failure_permille);
-    let unmet = unmet_constraints(round, update, slots, all);
+    let is_through = count.had_their_turn() && count.failed.is_empty();
+    let unmet = unmet_constraints(round, update, slots, all)
+        .or_else(|| is_through.then(|| never_ready(round, update, slots))?);
     if let Some(until) = unmet.as_ref().and_then(|unmet| unmet.until) {
         round.wake(until);
         return Some(Turns::default());
@@ -237,7 +239,7 @@ struct Tally {
     again: usize,
     /// Failed slots that wait for a task of the previous version. These slots also hold a permit.
     falling_back: usize,
-    /// Slots whose task finds no node during a rollback.
+    /// Slots whose task finds no node, which is no failure.
     unplaced: usize,
     /// Slots that had their turn, regardless of the result.
     turned: usize,
@@ -305,7 +307,8 @@ fn free_permits(
     let unbounded = Free { permits, turns: usize::MAX };
     let Some(canary) = canary_of(service, update, all) else { return unbounded };
     // The canary also counts as tried if some of its slots cannot be updated at all.
-    let tried = count.turned >= canary && count.unproven == 0 || count.had_their_turn();
+    let turned = count.turned - count.unplaced;
+    let tried = turned >= canary && count.unproven == 0 || count.had_their_turn();
     if update.canary == Some(Canary::Trying) && tried {
         let promoted = service.update_policy().auto_promote && count.failed.is_empty();
         round.draft.step_update(service, UpdateStep::Prove { promoted });
@@ -313,7 +316,7 @@ fn free_permits(
             return unbounded;
         }
     }
-    Free { permits, turns: canary.saturating_sub(count.turned) }
+    Free { permits, turns: canary.saturating_sub(turned) }
 }
 
 /// Whether a user must promote the update before it can end. After a scale-down, the canary may cover all slots,
@@ -354,7 +357,10 @@ fn assign_permits<'a>(
     if service.spec.has_identity() {
         wanting.reverse();
     }
-    wanting.order_by_key(|slot| slot.plan.is_served());
+    let needed = free.min(wanting.len());
+    let mut spare = addresses::spare(round.facts.view, service, needed);
+    // A scarce address goes to the slot that has freed it.
+    wanting.order_by_key(|slot| (slot.plan.is_served(), spare < needed && slot.plan.ending));
     let mut fresh = None;
     for PlannedSlot { plan, .. } in wanting {
         if plan.is_served() && fresh.is_none() {
@@ -372,20 +378,28 @@ fn assign_permits<'a>(
         }
         let turn = plan.turn.as_deref().unwrap_or(plan);
         let outdated = turn.old.filter(|old| old.stance == Stance::Outdated);
-        let stops = outdated.filter(|_| round.service.update_order() == Some(Order::StopFirst));
+        let lacks_address = spare == 0
+            && outdated
+                .is_some_and(|old| addresses::are_freed_by(round.facts.view, service, old.task));
+        let stops =
+            outdated.filter(|_| lacks_address || service.update_order() == Some(Order::StopFirst));
         // A staged task stops the old one later, when it is ready.
-        let is_staged = stops.is_some() && handover::can_stage(round.facts.view);
+        let is_staged = stops.is_some() && !lacks_address && handover::can_stage(round.facts.view);
         let held_back = stops.is_some_and(|old| match is_staged {
             true => !round.draft.may_stop(round.facts, service, old.task, &turn.stop),
             false => !round.draft.give_way_within(round.facts, service, old.task, &turn.stop),
         });
-        if held_back {
+        // Another slot has just taken the last address, so this one waits for that of its own old task.
+        let awaits_address = spare == 0 && outdated.is_none() && turn.ending;
+        free -= usize::from(awaits_address);
+        if held_back || awaits_address {
             if plan.turn.is_none() {
                 plan.next = Next::Nothing;
             }
             continue;
         }
         free -= 1;
+        spare = spare.saturating_sub(usize::from(stops.is_none() || is_staged));
         if let Some(turn) = plan.turn.take() {
             turn.stop.iter().for_each(|stopped| round.draft.expect_end(stopped));
             **plan = *turn;

@@ -111,6 +111,11 @@ fn of_service(
                 progress.reasons.extend(last_crash(tasks, expect).map(|task| end(task, seen)));
                 return progress;
             }
+            let is_unready = service.template.ready.is_some()
+                && counts.updated == counts.desired
+                && !tasks.iter().any(|it| it.current && it.task.status.is_ready());
+            let message =
+                if is_unready { format!("{message}; none is ready yet") } else { message };
             let mut progress = updating(phase, message, counts);
             if let Verdict::Waiting { reasons, .. } = verdict {
                 progress.reasons = reasons;

@@ -23,6 +23,7 @@ use super::pending_reason;
 use super::preferences::{self, Preferences};
 use super::share::{Share, shares};
 use super::tree::{Entry, Rank, Tree};
+use crate::host_ports::listens_unpublished;
 use crate::platforms::Lacks;
 use crate::round_context::RoundContext;
 
@@ -147,8 +148,12 @@ impl<'a> Class<'a> {
             && suitable.all(|at| self.shares[at].rejected.is_some())
     }
 
-    /// Chooses the best node. Nodes that rejected the version come last.
-    pub(super) fn place_anywhere(&mut self, nodes: &mut NodeSet<'_>) -> Result<NodeId, Rc<str>> {
+    /// Chooses the best node. Nodes that rejected the version come last, or not at all with `only_untried`.
+    pub(super) fn place_anywhere(
+        &mut self,
+        nodes: &mut NodeSet<'_>,
+        only_untried: bool,
+    ) -> Result<NodeId, Rc<str>> {
         if let Some(reason) = &self.refusal {
             return Err(Rc::clone(reason));
         }
@@ -168,6 +173,7 @@ impl<'a> Class<'a> {
             return Ok(self.take(nodes, at));
         }
         match self.longest_rejected(nodes) {
+            Some(_) if only_untried => Err(self.reason(nodes)),
             Some(at) => Ok(self.take_held(nodes, at)),
             None => {
                 let reason = self.reason(nodes);
@@ -223,6 +229,8 @@ impl<'a> Class<'a> {
         let mut place = self.candidate(nodes, at);
         place.free = nodes.free_without(at, place.needs, old);
         place.held = place.held.saturating_sub(1);
+        let own = u32::from(listens_unpublished(self.service, old));
+        place.listeners = place.listeners.saturating_sub(own);
         filter::check(&place).is_ok()
     }
 
@@ -403,6 +411,8 @@ fn candidate<'a>(
         open: nodes.at(at).open || service.overrides_pause(nodes.at(at).node),
         barred: shares[at].is_barred(),
         barrier: shares[at].barrier,
+        lacks_root: shares[at].lacks_root,
+        listeners: shares[at].listeners,
         broken: shares[at].broken,
         needs,
         free: nodes.free(at, needs),

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::explanation::{NodeVerdict, PreferenceScore, Score};
 use swarm_model::id::NodeId;
-use swarm_model::node::{Node, ROOTLESS_LABEL};
 use swarm_model::node_name::NodeName;
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::placement::{Affinity, Preference};
@@ -23,6 +22,7 @@ use super::preempt;
 use super::preferences::{self, Level};
 use super::share::is_rejection;
 use crate::node_names::NodeNames;
+use crate::rootless::lacks_root;
 use crate::round_context::RoundContext;
 
 /// The rank of a node in one level of the placement preferences; lower is better. A level either spreads tasks
@@ -62,7 +62,8 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
     for (at, (level_rank, preferences)) in level_ranks.into_iter().zip(scores).enumerate() {
         let place = class.candidate(&nodes, at);
         let mut refusals = filter::refusals(&place);
-        refusals.extend(lacks_root(service, place.node).then_some(Refusal::Rootless));
+        let would_reject = !place.lacks_root && lacks_root(service, place.node);
+        refusals.extend(would_reject.then_some(Refusal::Rootless));
         refusals.extend(full.map(|it| Refusal::FullNetwork(&it.name)));
         refusals.extend(rejections.get(&place.node.id).copied().map(Refusal::Rejected));
         refused.extend(refusals.first().copied());
@@ -97,12 +98,6 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
             .unwrap_or_default(),
         nodes: verdicts.into_iter().map(|(_, verdict)| verdict).collect(),
     }
-}
-
-/// Whether the tasks of `service` are containers, and the daemon of `node` does not run as root.
-pub(crate) fn lacks_root(service: &Service, node: &Node) -> bool {
-    service.template.runtime.container().is_some()
-        && node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
 }
 
 /// The latest error message of each node that rejected the current version of `service`.

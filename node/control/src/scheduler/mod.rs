@@ -15,6 +15,7 @@ mod node_info;
 mod pending_reason;
 mod preempt;
 mod preferences;
+mod scale_down;
 mod share;
 mod tree;
 mod volume_colocation;
@@ -45,6 +46,7 @@ pub(crate) use freed_resources::Fate;
 use node_info::NodeSet;
 use preempt::Preemption;
 pub(crate) use preempt::PreemptionResult;
+pub(crate) use scale_down::by_preference;
 pub(crate) use share::is_rejection;
 use volume_colocation::VolumeColocation;
 
@@ -55,6 +57,8 @@ pub(crate) struct Wish {
     pub(crate) only: Option<NodeId>,
     /// The node that has the task's data. No other node is acceptable.
     pub(crate) home: Home,
+    /// Whether nodes that have rejected the version are left out, because the predecessor's node is untried.
+    pub(crate) only_untried: bool,
     /// The task's slot number, if the task has volumes and no volume has data for that slot yet.
     without_data: Option<u32>,
     /// The task's slot number, if the task has a folder that it may share, and the slot has no data yet.
@@ -79,7 +83,7 @@ impl Wish {
         let without_folder = number.filter(|_| shareable(service).next().is_some());
         let slot = (has_volumes || !service.spec.slot_volumes.is_empty() || home != Home::Anywhere)
             .then_some(slot);
-        Self { only: home.node(), home, without_data, without_folder, slot }
+        Self { only: home.node(), home, only_untried: false, without_data, without_folder, slot }
     }
 
     /// Whether the task asks for no node, and has neither data nor volumes.
@@ -204,7 +208,7 @@ impl<'a> Scheduler<'a> {
             Some(node) => {
                 class.place_on(nodes, node, &|refusal| wish.refused(view, service, refusal))
             }
-            None => class.place_anywhere(nodes),
+            None => class.place_anywhere(nodes, wish.only_untried),
         }?;
         self.tell_of(service, placed);
         self.note_first_use(service, &wish, placed);

@@ -20,6 +20,7 @@ use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::view::{NodeUsage, View};
 
 use super::freed_resources::{self, Fate};
+use crate::rootless::is_rootless;
 
 /// One node and its used resources.
 #[derive(Debug, Clone, Copy)]
@@ -98,6 +99,8 @@ pub(crate) struct NodeSet<'a> {
     attributes: Vec<(&'a NodeAttribute, Arc<Answers>)>,
     /// The positions of the nodes with taints, found on first use.
     tainted: OnceCell<Vec<usize>>,
+    /// The same for the nodes without root.
+    rootless: OnceCell<Vec<usize>>,
 }
 
 impl<'a> NodeSet<'a> {
@@ -131,6 +134,7 @@ impl<'a> NodeSet<'a> {
             verdicts: Vec::new(),
             attributes: Vec::new(),
             tainted: OnceCell::new(),
+            rootless: OnceCell::new(),
         };
         nodes.find_holds(view, gone);
         nodes
@@ -336,6 +340,12 @@ impl<'a> NodeSet<'a> {
             let has = |node: &Node| node.spec.taints.iter().next().is_some();
             (0..self.len()).filter(|at| has(self.infos[*at].node)).collect()
         })
+    }
+
+    /// The positions of the nodes without root.
+    pub(crate) fn rootless(&self) -> &[usize] {
+        let has = |at: &usize| is_rootless(self.infos[*at].node);
+        self.rootless.get_or_init(|| (0..self.len()).filter(has).collect())
     }
 
     /// The index by which [`NodeSet::allows`] identifies `rule`.

@@ -12,6 +12,8 @@ use swarm_model::task_state::ObservedState;
 
 use super::node_info::NodeSet;
 use crate::enforcer::{Stance, stance};
+use crate::host_ports::listens_unpublished;
+use crate::rootless::has_node_with_root;
 use crate::round_context::{RoundContext, is_current};
 use crate::taints;
 
@@ -39,6 +41,10 @@ pub(super) struct Share {
     pub(super) taint: Option<Effect>,
     /// Why the service's namespace cannot use the node.
     pub(super) barrier: Option<Barrier>,
+    /// Whether the tasks are containers that stay away, because the node has no root.
+    pub(super) lacks_root: bool,
+    /// Number of outdated tasks that may listen on a port of the service without publishing it.
+    pub(super) listeners: u32,
     /// A rule about other tasks that a new task would break.
     pub(super) broken: Option<Relation>,
 }
@@ -56,7 +62,7 @@ impl Share {
 
     /// Whether a taint keeps new tasks away.
     pub(super) fn is_barred(&self) -> bool {
-        self.taint >= Some(Effect::NoSchedule) || self.barrier.is_some()
+        self.taint >= Some(Effect::NoSchedule) || self.barrier.is_some() || self.lacks_root
     }
 }
 
@@ -81,6 +87,9 @@ pub(super) fn shares(
     for &at in nodes.tainted() {
         shares[at].taint = taints::effect(service, &service.template, nodes.at(at).node);
     }
+    if service.template.runtime.container().is_some() && has_node_with_root(facts.view, service) {
+        nodes.rootless().iter().for_each(|at| shares[*at].lacks_root = true);
+    }
     for task in facts.view.tasks_of(service.id) {
         let Some(at) = task.node.and_then(|node| nodes.position(node)) else { continue };
         let share = &mut shares[at];
@@ -103,6 +112,7 @@ pub(super) fn shares(
             | ObservedState::Starting
             | ObservedState::Running => {
                 share.held += 1;
+                share.listeners += u32::from(listens_unpublished(service, task));
                 let stays = task.is_active()
                     && matches!(stance(facts, service, task), Stance::Good | Stance::Held);
                 share.staying += u32::from(stays);

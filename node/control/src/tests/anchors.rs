@@ -291,11 +291,11 @@ fn staged_task_that_finds_room_beside_the_old_one_starts_first() {
     let mut cluster = Cluster::new(1);
     let web = cluster.create(spec("web", Some(1), template("ok")));
     let mut other = spec("other", Some(1), template("ok"));
-    other.task_template.ports = vec![port(80)];
+    other.task_template.ports = vec![port(81)];
     let other = cluster.create(other);
     cluster.settle();
     let old = the_task(&cluster, web).0;
-    cluster.update(web, |spec| spec.task_template.ports = vec![port(80)]);
+    cluster.update(web, |spec| spec.task_template.ports = vec![port(81)]);
     cluster.settle_now();
     cluster.scale(other, 0);
     for _ in 0..10 {

@@ -1,22 +1,24 @@
-//! Obstacles that `explain` reports although the scheduler leaves them to the nodes.
+//! Full networks, and nodes without root.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use swarm_model::address::Holder;
 use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;
-use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::id::ObjectId;
 use swarm_model::kind::network::NetworkSpec;
-use swarm_model::node::{Node, ROOTLESS_LABEL};
+use swarm_model::node::ROOTLESS_LABEL;
 use swarm_model::object::ObjectSpec;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::update::Order;
 
-use crate::explain;
+use super::update_policies::{running_of, set_program};
 use crate::testing::{Cluster, spec, template};
+use crate::{counts, explain};
 
-#[test]
-fn no_node_fits_if_a_network_is_full() {
-    let mut cluster = Cluster::new(2);
+/// A template in a new network that has addresses for a service and five tasks.
+fn in_tiny_network(cluster: &mut Cluster) -> TaskTemplate {
     let id = ObjectId::from_raw(9000);
     let network = ObjectSpec::Network(NetworkSpec {
         name: "tiny".parse().expect("valid"),
@@ -36,6 +38,42 @@ fn no_node_fits_if_a_network_is_full() {
         aliases: Vec::new(),
         address: None,
     });
+    joined
+}
+
+#[test]
+fn an_update_in_a_full_network_reuses_the_addresses_of_the_old_tasks() {
+    for order in [None, Some(Order::StopFirst)] {
+        for (replicas, parallelism) in [(5, 1), (5, 2), (5, 0), (4, 1), (4, 3)] {
+            let mut cluster = Cluster::new(2);
+            let mut web = spec("web", Some(replicas), in_tiny_network(&mut cluster));
+            (web.update.order, web.update.parallelism) = (order, parallelism);
+            let web = cluster.create(web);
+            cluster.settle();
+            set_program(&mut cluster, web, "new");
+            let case = format!("{order:?}, {parallelism} of {replicas}");
+            for step in 0..100 {
+                cluster.round();
+                for task in cluster.active(web) {
+                    let key = (
+                        task.template.runtime.program().networks[0].network,
+                        Holder::Task(task.id),
+                    );
+                    assert!(cluster.view().addresses.contains_key(&key), "{case}");
+                }
+                let stopped = (replicas as usize).saturating_sub(cluster.running(web).len());
+                assert!(parallelism == 0 || stopped <= parallelism as usize, "{case}");
+                cluster.agents_where(&|task| task.slot.number() % 2 == step % 2);
+            }
+            assert_eq!(running_of(&cluster, web, "new"), replicas as usize, "{case}");
+        }
+    }
+}
+
+#[test]
+fn no_node_fits_if_a_network_is_full() {
+    let mut cluster = Cluster::new(2);
+    let joined = in_tiny_network(&mut cluster);
     let web = cluster.create(spec("web", Some(1), joined));
     for (replicas, expect) in
         [(4, ""), (5, "no suitable node (2 nodes: network tiny has no free address)")]
@@ -48,19 +86,31 @@ fn no_node_fits_if_a_network_is_full() {
 }
 
 #[test]
-fn a_node_without_root_fits_only_host_programs() {
-    let mut cluster = Cluster::new(1);
+fn a_node_without_root_gets_containers_only_to_reject_them_if_no_other_node_is_suitable() {
+    let mut cluster = Cluster::new(2);
+    let id = cluster.nodes[1];
+    let node = cluster.view().nodes[&id].clone();
+    let mut description = node.description.clone();
+    description.labels.insert(ROOTLESS_LABEL.to_owned(), "true".to_owned());
+    let (incarnation, addr) = (node.status.incarnation, node.status.addr.clone());
+    cluster.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is known");
     let mut boxed = template("ok");
     let program = boxed.runtime.program().clone();
     let container = ContainerSpec { image: "app:1".to_owned(), program, ..Default::default() };
     boxed.runtime = RuntimeSpec::Container(Box::new(container));
-    let web = cluster.create(spec("web", Some(1), boxed));
-    let plain = cluster.create(spec("plain", Some(1), template("ok")));
-    let mut view = cluster.view().clone();
-    let mut node = Node::clone(view.nodes.get(&cluster.nodes[0]).expect("the node exists"));
-    node.description.labels.insert(ROOTLESS_LABEL.to_owned(), "true".to_owned());
-    view.nodes.insert(node.id, Arc::new(node));
-    let refusal = |id: ServiceId| explain(&view, id, cluster.now).expect("it exists").refusal;
-    assert_eq!(refusal(web), "no suitable node (1 node: cannot run containers without root)");
-    assert_eq!(refusal(plain), "");
+    let web = cluster.create(spec("web", Some(4), boxed.clone()));
+    let agent = cluster.create(spec("agent", None, boxed.clone()));
+    let plain = cluster.create(spec("plain", None, template("ok")));
+    boxed.placement.constraints.extend("node.role==worker".parse().ok());
+    let confined = cluster.create(spec("confined", None, boxed));
+    cluster.settle();
+    assert_eq!([web, agent, plain, confined].map(|it| cluster.running_on(it, id)), [0, 0, 1, 1]);
+    let view = cluster.view();
+    assert_eq!([web, agent].map(|it| counts(view, &view.services[&it]).desired), [4, 1]);
+    assert_eq!([web, agent].map(|it| cluster.active(it).len()), [4, 1]);
+    for service in [web, confined] {
+        let nodes = explain(view, service, cluster.now).expect("it exists").nodes;
+        let verdict = nodes.iter().find(|it| it.node == id).expect("a member");
+        assert_eq!(verdict.refusals, ["cannot run containers without root"]);
+    }
 }

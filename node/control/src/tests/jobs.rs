@@ -346,6 +346,35 @@ fn global_job_waits_for_an_unreachable_node_and_skips_a_removed_one() {
 }
 
 #[test]
+fn a_global_job_gives_up_a_node_that_takes_no_task_unless_it_has_a_deadline() {
+    for (why, deadline) in
+        [("drained", None), ("unreachable", None), ("drained", Some(JOB_DELAY * 2))]
+    {
+        let mut cluster = Cluster::new(3);
+        let mut spec = job("agent", 1, 0, "once");
+        spec.mode = ServiceMode::GlobalJob {};
+        spec.job.deadline_ms = deadline.map(|it: Duration| it.as_secs() * 1000);
+        let id = cluster.create(spec);
+        cluster.round();
+        let (node, begun) = (cluster.nodes[2], cluster.now);
+        match why {
+            "drained" => cluster.drain(node),
+            _ => cluster.reach(node, Reachability::Down),
+        }
+        cluster.settle_now();
+        assert!(cluster.run(id).is_active(), "the node may return");
+        cluster.settle();
+        let waited = cluster.run(id).ended_at.map(|at| at.since(begun));
+        assert_eq!(waited, deadline.or(Some(JOB_DELAY)), "{why}");
+        let reason = failed(&cluster, id);
+        assert_eq!(reason.ends_with(&format!(": n2 is {why}")), deadline.is_none(), "{reason}");
+        cluster.apply(Op::StartRun { id }).expect("no run is active");
+        cluster.settle();
+        assert_eq!((&cluster.run(id).phase, cluster.run(id).completions), (&RunPhase::Complete, 2));
+    }
+}
+
+#[test]
 fn a_global_job_whose_nodes_were_all_removed_has_failed() {
     let mut cluster = Cluster::new(2);
     let mut spec = job("agent", 1, 0, "ok");

@@ -46,6 +46,7 @@ mod tainting;
 mod tenants;
 mod unhealthy_versions;
 mod unplaceable_updates;
+mod unready_versions;
 mod update_policies;
 mod updating;
 mod updating_faults;

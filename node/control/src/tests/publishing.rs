@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use swarm_model::container::ContainerSpec;
-use swarm_model::id::ServiceId;
+use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::ingress::INGRESS_ID;
 use swarm_model::port::{ANY, Port, Protocol, PublishMode};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{Priority, ServiceSpec};
 use swarm_model::share::Share;
 use swarm_model::task::TaskStatus;
-use swarm_model::task_state::ObservedState;
-use swarm_model::update::{FailureAction, Order};
+use swarm_model::task_state::{DesiredState, ObservedState};
+use swarm_model::update::{FailureAction, Order, UpdateKind, UpdatePhase};
 
+use super::update_policies::state;
 use crate::testing::{Cluster, OFFERED_MEMORY, port, spec, template};
 use crate::{explain, held_back};
 
@@ -286,5 +287,92 @@ fn an_update_moves_a_port_between_host_mode_and_ingress() {
         let running = cluster.running(web);
         let modes: Vec<_> = running.iter().map(|task| task.template.ports[0].mode).collect();
         assert_eq!(modes, [mode; 2]);
+    }
+}
+
+/// Runs an update to its end, and returns its kind. `rejects` says whether a node refuses to start a new task.
+fn finish(
+    cluster: &mut Cluster,
+    web: ServiceId,
+    rejects: &dyn Fn(&Cluster, NodeId) -> bool,
+) -> UpdateKind {
+    for _ in 0..500 {
+        let has_planned = !cluster.round().changes.is_empty();
+        let starting = cluster
+            .active(web)
+            .into_iter()
+            .filter(|it| it.desired == DesiredState::Running && !it.status.runs());
+        let rejected: Vec<_> = starting
+            .filter(|it| it.node.is_some_and(|node| rejects(cluster, node)))
+            .map(|it| it.id)
+            .collect();
+        rejected.iter().for_each(|task| cluster.report(*task, ObservedState::Rejected));
+        if cluster.agents() || has_planned || !rejected.is_empty() {
+            continue;
+        }
+        if state(cluster, web).phase == UpdatePhase::Completed {
+            return state(cluster, web).kind;
+        }
+        cluster.now = cluster.wake_at.expect("the update continues").max(cluster.now);
+    }
+    panic!("the update does not end: {:#?}", cluster.view().tasks);
+}
+
+#[test]
+fn a_foreign_program_on_the_only_free_port_fails_no_update() {
+    let mut cluster = Cluster::new(2);
+    let web = cluster.create(server("web", Some(2)));
+    cluster.settle();
+    let foreign = cluster.add_node();
+    cluster.update(web, |spec| spec.task_template.force_update += 1);
+    assert_eq!(finish(&mut cluster, web, &|_, node| node == foreign), UpdateKind::Update);
+    assert_eq!((cluster.running(web).len(), &*state(&cluster, web).reason), (2, ""));
+
+    // A version that every node rejects still fails.
+    cluster.update(web, |spec| {
+        spec.task_template.runtime.program_mut().command = vec!["reject".to_owned()]
+    });
+    assert_eq!(finish(&mut cluster, web, &|_, node| node == foreign), UpdateKind::Rollback);
+    assert_eq!(cluster.running(web).len(), 2);
+}
+
+#[test]
+fn tasks_beyond_the_number_of_nodes_fail_no_update_and_are_no_canary() {
+    let mut cluster = Cluster::new(2);
+    let web = cluster.create(server("web", Some(4)));
+    cluster.settle();
+    update(&mut cluster, web);
+    let over = state(&cluster, web);
+    assert_eq!(
+        (over.kind, &*over.reason),
+        (UpdateKind::Update, "2 of 4 tasks wait for a suitable node")
+    );
+    assert_eq!(cluster.running(web).len(), 2);
+
+    cluster.update(web, |spec| {
+        spec.update.canary = Some(Share::Count(1));
+        spec.task_template.force_update += 1;
+    });
+    cluster.settle();
+    assert!(state(&cluster, web).awaits_promotion());
+    let version = cluster.view().services[&web].template_version;
+    assert_eq!(cluster.running(web).iter().filter(|it| it.template_version == version).count(), 1);
+}
+
+#[test]
+fn a_newly_published_port_is_not_started_beside_a_task_that_may_listen_on_it() {
+    for (nodes, replicas) in [(1, Some(1)), (3, Some(3)), (3, Some(2)), (2, None)] {
+        let mut cluster = Cluster::new(nodes);
+        let web = cluster.create(spec("web", replicas, template("ok")));
+        cluster.settle();
+        cluster.update(web, |spec| spec.task_template.ports = vec![port(80)]);
+        let kind = finish(&mut cluster, web, &|cluster, node| {
+            assert!(
+                !cluster.view().tasks_on(node).any(|it| it.status.runs()),
+                "{replicas:?} on {nodes}"
+            );
+            false
+        });
+        assert_eq!((kind, &*state(&cluster, web).reason), (UpdateKind::Update, ""));
     }
 }

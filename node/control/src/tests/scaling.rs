@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use swarm_model::command::Op;
+use swarm_model::node::Availability;
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
 
@@ -89,6 +90,33 @@ fn scaling_down_frees_the_fullest_zone_then_its_fullest_rack_then_the_fullest_no
         assert!(zones[2..].iter().max() <= zones[2..].iter().min().map(|least| least + 1).as_ref());
     }
     assert_eq!(counts, [(7, 4, 3), (6, 3, 3), (5, 2, 2), (3, 2, 1), (2, 1, 0)]);
+}
+
+#[test]
+fn scaling_down_keeps_the_tasks_that_binpack_and_affinities_prefer() {
+    for preference in ["binpack", "affinity=node.labels.zone==z1"] {
+        let mut cluster = Cluster::new(2);
+        let (other, preferred) = (cluster.nodes[0], cluster.nodes[1]);
+        let mut limited = template("ok");
+        limited.placement.max_replicas_per_node = 4;
+        limited.placement.preferences.push(preference.parse().expect("a preference"));
+        // The lowest slots start on the other node.
+        cluster.update_node(preferred, |spec| spec.availability = Availability::Pause);
+        let web = cluster.create(spec("web", Some(2), limited));
+        cluster.settle();
+        cluster.update_node(preferred, |spec| spec.availability = Availability::Active);
+        cluster.update_node(other, |spec| spec.availability = Availability::Pause);
+        cluster.scale(web, 6);
+        cluster.settle();
+        cluster.update_node(other, |spec| spec.availability = Availability::Active);
+        cluster.scale(web, 4);
+        cluster.settle();
+        assert_eq!(
+            [other, preferred].map(|it| cluster.running_on(web, it)),
+            [0, 4],
+            "{preference}"
+        );
+    }
 }
 
 #[test]

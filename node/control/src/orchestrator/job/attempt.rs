@@ -73,7 +73,7 @@ fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], stop: &[&Ta
     if !ended_by_itself(last) || last.status.state == ObservedState::Orphaned {
         return create(successor_seed(last));
     }
-    if let Some(seed) = slot::elsewhere(facts, service, last) {
+    if let Some(seed) = slot::elsewhere(facts, service, last, None) {
         return create(seed);
     }
     if service.spec.run_rules.is_some() {

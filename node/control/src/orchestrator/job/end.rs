@@ -1,20 +1,25 @@
-//! Ends the runs of a job that cannot succeed, or that are waiting only for removed nodes.
+//! Ends the runs of a job that cannot succeed, or that are waiting only for nodes that take no task.
 //!
 //! A successful run needs no decision here: the state machine ends a run when the run's last slot succeeds.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_model::anchor::JOB_DELAY;
 use swarm_model::job::{RUN_REASON_MAX, Run, RunPhase};
+use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
 use super::super::Round;
-use super::super::clock::heard_at;
+use super::super::clock::{heard_at, over_at};
 use super::super::failure_text::end;
 use super::super::slot::{Next, SlotPlan};
+use super::attempt::still_there;
 use super::held_up_by;
+use crate::enforcer::{meets_constraints, takes};
 use crate::node_names::NodeNames;
 use crate::outlook::why_not;
 use crate::round_context::{RoundContext, recency};
@@ -55,7 +60,10 @@ pub(super) fn end_of(
         let reason = "all its nodes were removed from the cluster".to_owned();
         return Some(if none { RunPhase::Failed { reason } } else { RunPhase::Complete });
     }
-    let deadline = round.service.spec.job.deadline_ms.filter(|_| !round.facts.still)?;
+    if round.facts.still {
+        return None;
+    }
+    let Some(deadline) = round.service.spec.job.deadline_ms else { return stranded(round, run) };
     let deadline = Duration::from_millis(deadline);
     let (due, now) = (run.started_at.after(deadline), round.facts.now);
     if due <= now {
@@ -77,6 +85,42 @@ pub(super) fn end_of(
     // from now, so that the wake-up is not delayed.
     round.wake(due.min(now.after(deadline)));
     None
+}
+
+/// The failure of a global job's run whose remaining nodes have taken no task for [`JOB_DELAY`]. Such a run would
+/// keep the next ones from all other nodes.
+fn stranded(round: &mut Round<'_, '_>, run: &Run) -> Option<RunPhase> {
+    let (view, service) = (round.facts.view, round.service);
+    if crate::holds::suspends_runs(service) {
+        return None;
+    }
+    let (mut since, mut closed) = (run.started_at, Vec::new());
+    for (_, slot) in run.open_slots() {
+        let Slot::JobNode { node, .. } = slot else { return None };
+        let Some(node) = view.nodes.get(&node) else { continue };
+        let is_open = takes(view, service, node) && meets_constraints(service, node);
+        if is_open || view.tasks_in(service.id, slot).any(|task| still_there(view, task)) {
+            return None;
+        }
+        since = since.max(node.meta.updated_at);
+        closed.push(node);
+    }
+    if let Some(at) = over_at(round.facts, since, JOB_DELAY) {
+        round.wake(at);
+        return None;
+    }
+    let names = NodeNames::of(view);
+    let tell = |node: &&Arc<Node>| {
+        let why = match (node.status.reachability, node.spec.availability) {
+            (Reachability::Down | Reachability::Unknown, _) => "unreachable",
+            (Reachability::Ready, Availability::Drain) => "drained",
+            (Reachability::Ready, Availability::Pause) => "paused",
+            (Reachability::Ready, Availability::Active) => "not suitable",
+        };
+        format!("{} is {why}", names.get(node.id))
+    };
+    let all: Vec<String> = closed.iter().map(tell).collect();
+    Some(failure(format!("it could not run on all its nodes: {}", all.join(", "))))
 }
 
 fn failure(mut reason: String) -> RunPhase {

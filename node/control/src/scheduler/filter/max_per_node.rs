@@ -4,6 +4,7 @@ use super::{Candidate, Refusal};
 
 pub(super) fn check<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
     match candidate.template.placement.max_replicas_per_node {
+        _ if candidate.listeners > 0 => Err(Refusal::Listener),
         0 => Ok(()),
         most if candidate.held < most => Ok(()),
         most => Err(Refusal::MaxPerNode(most)),

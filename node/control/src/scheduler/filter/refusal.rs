@@ -24,6 +24,10 @@ pub(crate) struct Candidate<'a> {
     pub(crate) barred: bool,
     /// Why the task's namespace cannot use the node.
     pub(crate) barrier: Option<Barrier>,
+    /// Whether the task is a container that stays away, because the node has no root.
+    pub(crate) lacks_root: bool,
+    /// Number of the service's outdated tasks on the node that may listen on one of the task's ports.
+    pub(crate) listeners: u32,
     /// The resources that the task needs on the node.
     pub(crate) needs: &'a Resources,
     /// The free resources.
@@ -65,7 +69,9 @@ pub(crate) enum Refusal<'a> {
     Platform(&'a str),
     /// The node has the maximum number of tasks of the service.
     MaxPerNode(u32),
-    /// The task is a container, and the node's daemon does not run as root. Only `explain` reports this refusal.
+    /// An outdated task of the service may listen on a port that the new task publishes.
+    Listener,
+    /// The task is a container, and the node's daemon does not run as root.
     Rootless,
     /// The task's network with this name has no free address. Only `explain` reports this refusal.
     FullNetwork(&'a str),
@@ -135,6 +141,7 @@ impl fmt::Display for Refusal<'_> {
             Self::Neighbours(Relation::Near) => f.write_str("affinity to other tasks not met"),
             Self::Neighbours(Relation::Apart) => f.write_str("anti-affinity of tasks not met"),
             Self::Neighbours(Relation::Spread) => f.write_str("tasks would be spread unevenly"),
+            Self::Listener => f.write_str("an old task may listen on the new port"),
             Self::Rootless => f.write_str("cannot run containers without root"),
             Self::FullNetwork(name) => write!(f, "network {name} has no free address"),
             Self::Rejected(why) => write!(f, "rejected this version: {why}"),

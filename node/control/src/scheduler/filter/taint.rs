@@ -4,7 +4,7 @@ use super::{Candidate, Refusal};
 use crate::taints;
 
 pub(super) fn check<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
-    if !candidate.barred {
+    if !candidate.barred || candidate.lacks_root {
         return Ok(());
     }
     match taints::untolerated(candidate.template, candidate.node) {

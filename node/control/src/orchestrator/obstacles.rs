@@ -1,10 +1,10 @@
-//! Detects that no node meets the constraints of an update, before the update stops any task.
+//! Failures of a whole update, not of single slots: no node meets its constraints, or none of its tasks is ready.
 
 use std::time::Duration;
 
 use swarm_model::service::ServiceMode;
 use swarm_model::units::Timestamp;
-use swarm_model::update::UpdateState;
+use swarm_model::update::{UpdateKind, UpdateState};
 
 use super::Round;
 use super::clock::over_at;
@@ -12,12 +12,12 @@ use super::permits::PlannedSlot;
 use super::slot::SlotPlan;
 use crate::enforcer::{meets_constraints, takes};
 
-/// The new version has no suitable node.
+/// Why the new version does not work.
 #[derive(Debug)]
-pub(super) struct UnmetConstraints {
+pub(super) struct Obstacle {
     /// The reason, as text.
     pub(super) reason: String,
-    /// The time at which the unmet constraints make the update fail; `None` if the update fails now.
+    /// The time at which the obstacle makes the update fail; `None` if the update fails now.
     pub(super) until: Option<Timestamp>,
 }
 
@@ -31,7 +31,7 @@ pub(super) fn unmet_constraints(
     update: &UpdateState,
     slots: &[PlannedSlot<'_, '_>],
     wanted: usize,
-) -> Option<UnmetConstraints> {
+) -> Option<Obstacle> {
     let (facts, service) = (round.facts, round.service);
     let constraints = &service.template.placement.constraints;
     let is_global = service.spec.mode == (ServiceMode::Global {});
@@ -61,7 +61,35 @@ pub(super) fn unmet_constraints(
         return None;
     };
     let rules: Vec<_> = constraints.iter().map(ToString::to_string).collect();
-    Some(UnmetConstraints { reason: format!("no node {lack} {}", rules.join(", ")), until })
+    Some(Obstacle { reason: format!("no node {lack} {}", rules.join(", ")), until })
+}
+
+/// Checks whether an update that has reached all slots has left the service without a ready task. One is enough,
+/// because standbys are never ready. With `--wait-for-ready`, each slot has been checked by itself.
+pub(super) fn never_ready(
+    round: &Round<'_, '_>,
+    update: &UpdateState,
+    slots: &[PlannedSlot<'_, '_>],
+) -> Option<Obstacle> {
+    let (service, template) = (round.service, &round.service.template);
+    let tasks = || slots.iter().filter_map(|slot| slot.plan.keep);
+    if update.kind == UpdateKind::Rollback
+        || template.ready.is_none()
+        || template.wait_for_ready
+        || tasks().any(|task| task.status.is_ready())
+    {
+        return None;
+    }
+    let own = tasks().filter(|task| task.update == Some(update.id));
+    let (ran_at, last) =
+        own.filter_map(|task| Some((task.ran_at?, task))).max_by_key(|(at, _)| *at)?;
+    let said = last.status.health.as_ref().map_or("", |it| &it.message);
+    let colon = if said.is_empty() { "" } else { ": " };
+    let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
+    Some(Obstacle {
+        reason: format!("no new task passes its readiness probe{colon}{said}"),
+        until: over_at(round.facts, ran_at, patience),
+    })
 }
 
 /// Whether the previous version had the same constraints. If so, the constraints are unmet because the nodes have

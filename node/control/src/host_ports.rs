@@ -1,0 +1,54 @@
+//! Whether the host ports of a service keep its tasks apart, so that an update has to replace them in place.
+
+use swarm_model::port::Port;
+use swarm_model::service::{Service, ServiceMode};
+use swarm_model::task::Task;
+use swarm_model::update::Order;
+use swarm_model::view::View;
+
+use crate::enforcer::{meets_constraints, takes};
+use crate::round_context::is_current;
+
+/// Whether the outdated `task` may listen on a port that `service` now publishes under its own number. A task in
+/// the network of its node has such a port without declaring it. A user who chooses start-first knows better.
+pub(crate) fn listens_unpublished(service: &Service, task: &Task) -> bool {
+    let is_new = |port: &Port| {
+        let is_same = |old: &Port| (old.target, old.protocol) == (port.target, port.protocol);
+        port.is_counted()
+            && port.published == port.target
+            && !task.template.ports.iter().any(is_same)
+    };
+    let runtime = &task.template.runtime;
+    !is_current(task, service)
+        && service.template.ports.iter().any(is_new)
+        && !runtime.has_own_network()
+        && runtime.program().networks.is_empty()
+        && may_stop_first(service)
+}
+
+/// Whether a new task of `service` needs a port of the outdated `task`, and may get it by stopping that task.
+pub(crate) fn needs_port_of(service: &Service, task: &Task) -> bool {
+    let is_held = |port: &Port| {
+        port.is_counted() && task.template.ports.iter().any(|old| old.host() == port.host())
+    };
+    may_stop_first(service) && service.template.ports.iter().any(is_held)
+        || listens_unpublished(service, task)
+}
+
+/// Whether an update of `service` may stop an old task to make room for its successor.
+pub(crate) fn may_stop_first(service: &Service) -> bool {
+    service.update_order() != Some(Order::StartFirst) && service.spec.rollout.is_none()
+}
+
+/// Whether some tasks of `service` run, and the others have to wait in any version, because a node takes only one
+/// task with a host port, or `--replicas-max-per-node` tasks.
+pub(crate) fn outnumbers_nodes(view: &View, service: &Service) -> bool {
+    let ServiceMode::Replicated { replicas } = service.spec.mode else { return false };
+    let each = match service.template.ports.iter().any(Port::is_counted) {
+        true => 1,
+        false => service.template.placement.max_replicas_per_node as usize,
+    };
+    let nodes =
+        view.nodes.values().filter(|it| takes(view, service, it) && meets_constraints(service, it));
+    each > 0 && (1..replicas as usize).contains(&nodes.count().saturating_mul(each))
+}
