@@ -397,7 +397,7 @@ async fn start_agent(
         // The session describes the node to the leader. Its assignments are always empty.
         let (inputs, mut assignments) = tokio::sync::mpsc::channel(1);
         core.tasks.spawn("assignments", async move { while assignments.recv().await.is_some() {} });
-        session::start(core, board, inputs);
+        session::start(core, Devices::new(), board, inputs);
         return Ok(());
     }
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
@@ -414,7 +414,7 @@ async fn start_agent(
         hostname: core.description.hostname.clone(),
         secrets,
         table,
-        devices,
+        devices: devices.clone(),
         runtimes: all.worker.runtimes.clone(),
         proxy: all.proxying.proxy.variables.clone(),
         identities: crate::identity::identities(&all.access),
@@ -433,7 +433,7 @@ async fn start_agent(
     .await?;
     let inputs = agent.inputs();
     core.tasks.spawn("agent", agent.run(core.tasks.token()));
-    session::start(core, board, inputs);
+    session::start(core, devices, board, inputs);
     Ok(())
 }
 

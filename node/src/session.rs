@@ -1,6 +1,7 @@
 //! Connects this node's agent to the leader: over the mesh, or directly to the leader loop in the same process.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -10,7 +11,9 @@ use swarm_agent::restart::LeaderCheck;
 use swarm_agent::status_table::StatusTable;
 use swarm_model::assignment::AssignmentMessage;
 use swarm_model::id::NodeId;
-use swarm_model::node::NodeLink;
+use swarm_model::node::{NodeDescription, NodeLink};
+use swarm_model::node_settings::Devices;
+use swarm_model::resources::DEVICE_PREFIX;
 use swarm_model::timing::Timing;
 use swarm_net::frame;
 use swarm_net::rpc::Method;
@@ -30,46 +33,73 @@ const OPEN_DEADLINE: Duration = Duration::from_secs(3);
 const LEADER_PATIENCE: Duration = Duration::from_millis(500);
 /// Maximum number of queued messages between an agent and a leader loop in the same process.
 const LOCAL_MESSAGES: usize = 16;
+/// How often a node that offers devices checks which of them exist.
+const DEVICE_CHECK: Duration = Duration::from_secs(2);
 
-/// Keeps a session with the leader until the node stops.
+/// Keeps a session with the leader until the node stops. `devices` are those that the node offers.
 pub(crate) fn start(
     core: &Arc<Core>,
+    devices: Devices,
     board: Arc<StatusTable>,
     inputs: mpsc::Sender<AssignmentMessage>,
 ) {
-    let opener = Arc::new(MeshSessions::new(core.clone()));
+    let (description, described) = watch::channel(core.description.clone());
+    if !devices.is_empty() {
+        let (counting, cancel) =
+            (count_devices(core.clone(), devices, description), core.tasks.token());
+        core.tasks.spawn("devices", async move {
+            cancel.run_until_cancelled(counting).await;
+        });
+    }
+    let told = Mutex::new((core.place.subscribe(), described));
+    let opener = Arc::new(MeshSessions { core: core.clone(), told });
     let (status, cancel) = (core.consensus.status(), core.tasks.token());
     core.tasks.spawn("session", dispatch::client::run(opener, status, board, inputs, cancel));
 }
 
-/// Opens sessions for one node.
-#[derive(Debug)]
-pub(crate) struct MeshSessions {
+/// Keeps missing devices out of the node's `description`, so that the leader assigns no tasks to them.
+async fn count_devices(
     core: Arc<Core>,
-    /// This node's address. Opening a session reports the address to the leader, and marks the value as seen in
-    /// this receiver. A later change therefore means that the session is outdated.
-    told: Mutex<watch::Receiver<SocketAddr>>,
+    devices: Devices,
+    description: watch::Sender<NodeDescription>,
+) {
+    loop {
+        let (mut now, devices) = (core.description.clone(), devices.clone());
+        let count = move || {
+            for (class, paths) in devices {
+                let there = paths.iter().filter(|path| Path::new(path).exists()).count();
+                now.resources.generic.insert(format!("{DEVICE_PREFIX}{class}"), there as u64);
+            }
+            now.resources.generic.retain(|_, count| *count > 0);
+            now
+        };
+        let now = core.work.run(count).await;
+        if *description.borrow() != now {
+            tracing::info!(offered = ?now.resources.generic, "a device has appeared or is missing");
+            description.send_replace(now);
+        }
+        tokio::time::sleep(DEVICE_CHECK).await;
+    }
 }
 
-impl MeshSessions {
-    /// Sessions for the node of `core`.
-    pub(crate) fn new(core: Arc<Core>) -> Self {
-        let told = Mutex::new(core.place.subscribe());
-        Self { core, told }
-    }
+/// Opens sessions for one node.
+#[derive(Debug)]
+struct MeshSessions {
+    core: Arc<Core>,
+    /// This node's address and description. Opening a session reports them to the leader, and marks them as seen
+    /// in these receivers. A later change therefore means that the session is outdated.
+    told: Mutex<(watch::Receiver<SocketAddr>, watch::Receiver<NodeDescription>)>,
 }
 
 impl OpenSession for MeshSessions {
     fn open(&self, leader: NodeId) -> BoxFuture<'static, Result<MessageStream, CallError>> {
         let core = self.core.clone();
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        let addr = told.borrow_and_update().to_string();
+        let (addr, description) = &mut *told;
+        let (addr, description) =
+            (addr.borrow_and_update().to_string(), description.borrow_and_update().clone());
         drop(told);
-        let hello = frame::encode(&Hello {
-            incarnation: core.incarnation,
-            description: core.description.clone(),
-            addr,
-        });
+        let hello = frame::encode(&Hello { incarnation: core.incarnation, description, addr });
         if leader != core.id {
             return async move {
                 let opened =
@@ -105,10 +135,13 @@ impl OpenSession for MeshSessions {
     }
 
     fn outdated(&self) -> BoxFuture<'static, ()> {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (mut addr, mut description) =
+            self.told.lock().unwrap_or_else(PoisonError::into_inner).clone();
         async move {
-            if told.changed().await.is_err() {
-                std::future::pending().await
+            tokio::select! {
+                Ok(()) = addr.changed() => {}
+                Ok(()) = description.changed() => {}
+                else => std::future::pending().await,
             }
         }
         .boxed()

@@ -33,8 +33,8 @@ pub trait OpenSession: Send + Sync + 'static {
     /// Opens a session with `leader`.
     fn open(&self, leader: NodeId) -> BoxFuture<'static, Result<MessageStream, CallError>>;
 
-    /// Completes when this node's address has changed since the newest session was opened. A new session is then
-    /// needed to send the address to the leader.
+    /// Completes when this node's address or description has changed since the newest session was opened. A new
+    /// session is then needed to tell the leader.
     fn outdated(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())
     }

@@ -3,7 +3,7 @@
 export SWARM_SYSTEMD=0 SWARM_DATA_DIR=/tmp/placement/a
 swarm init --advertise-addr 127.0.0.1:2377 --generic-resource licence=2 --device camera=/dev/zero
 token=$(swarm join-token --quiet manager)
-swarm join --data-dir /tmp/placement/b --listen-addr 127.0.0.2:2377 --generic-resource licence=1 --engine-label disk=fast --token "$token" 127.0.0.1
+swarm join --data-dir /tmp/placement/b --listen-addr 127.0.0.2:2377 --generic-resource licence=1 --engine-label disk=fast --device radio=/tmp/placement/radio --token "$token" 127.0.0.1
 swarm join --data-dir /tmp/placement/c --listen-addr 127.0.0.3:2377 --token "$token" 127.0.0.1
 swarm node update --label-add zone=north --label-add cores=4 self
 swarm --data-dir /tmp/placement/b node update --label-add zone=north --label-add cores=8 self
@@ -44,6 +44,11 @@ swarm service logs --tail 1 eye
 swarm service update --detach --replicas 2 eye
 swarm service explain eye
 swarm service scale eye=1
+until swarm node inspect --format '{{json .Description.Resources}}' $(swarm node ls -q) | { ! grep -q radio; }; do sleep 0.1; done
+swarm service create --detach --name ear --device-class radio --runtime process -- /bin/sleep 10000
+until swarm service ps ear | grep 'no suitable node'; do sleep 0.1; done
+touch /tmp/placement/radio
+swarm service scale ear=1
 
 # Priorities
 swarm service create --name filler --priority 20 --generic-resource licence=2 --runtime process -- /bin/sleep 10000
