@@ -54,8 +54,12 @@ async fn programs_of_the_host_are_in_networks(dir: &Path) -> Result<()> {
 }
 
 /// With `--endpoint-mode dnsrr`, the name of a service resolves to the addresses of its tasks. Switching to this
-/// mode does not replace the tasks.
+/// mode neither replaces the tasks nor cuts off the clients that know the virtual address.
 async fn names_can_have_all_addresses(dir: &Path) -> Result<()> {
+    let before = run(dir, "exec client busybox nslookup -type=a web 127.0.0.11").await?;
+    let Some(cached) = before.split_whitespace().find(|it| it.starts_with("10.")) else {
+        anyhow::bail!("{before}")
+    };
     let tasks = run(dir, "service ps -q web").await?;
     run(dir, "service update --endpoint-mode dnsrr web").await?;
     wait_until("the name has three addresses", SOON, async || {
@@ -64,6 +68,7 @@ async fn names_can_have_all_addresses(dir: &Path) -> Result<()> {
     })
     .await?;
     ensure!(run(dir, "service ps -q web").await? == tasks, "the tasks were replaced");
+    run(dir, &format!("exec client busybox wget -qO- http://{cached}/")).await?;
     Ok(())
 }
 

@@ -3,24 +3,26 @@
 //! Such a task listens at its own address, so its program does not fail if another program has the node's port.
 //! `port_conflict.rs` covers the tasks that listen on the node's ports themselves.
 
+use std::net::Ipv4Addr;
+
 use swarm_model::assignment::Assignment;
 use swarm_model::port::{HostPort, Port};
 use swarm_network::control::TakenPort;
-use swarm_network::{Publisher, occupant};
+use swarm_network::{Publisher, occupant_at};
 use swarm_runtime::TaskRuntime;
 use swarm_runtime::blocking::Blocking;
 
 /// The ports with a fixed number that this node opens for one task.
 #[derive(Debug)]
 pub(crate) struct HostPorts {
-    ports: Vec<HostPort>,
+    /// Each port with the address on which it is opened, which may be the unspecified one.
+    ports: Vec<(Ipv4Addr, HostPort)>,
     publisher: Option<Publisher>,
     work: Blocking,
 }
 
 impl HostPorts {
     /// The ports of `assignment`. A standalone container has none, because the API checks its ports.
-    /// Ports with a listen address are left out, because another program may have them on another address.
     pub(crate) fn of(
         assignment: &Assignment,
         publisher: Option<Publisher>,
@@ -29,21 +31,26 @@ impl HostPorts {
         let template = &assignment.template;
         let applies = !assignment.addresses.is_empty() && template.standalone().is_none();
         let fixed = template.ports.iter().filter(|it| applies && !it.is_ingress() && !it.is_free());
-        let fixed =
-            fixed.filter(|port| template.listen_addresses.iter().all(|it| it.port() != **port));
-        Self { ports: fixed.map(Port::host).collect(), publisher, work }
+        let sockets = |port: &Port| {
+            let given = template.listen_addresses.iter().filter(|it| it.port() == *port);
+            let mut sockets: Vec<_> = given.map(|it| (it.address, port.host())).collect();
+            sockets.extend(sockets.is_empty().then_some((Ipv4Addr::UNSPECIFIED, port.host())));
+            sockets
+        };
+        Self { ports: fixed.flat_map(sockets).collect(), publisher, work }
     }
 
     /// The task's error, if another program listens on one of the ports.
     pub(crate) async fn conflict(&self, runtime: &dyn TaskRuntime) -> Option<String> {
         let publisher = self.publisher?;
         let mut bound = self.ports.clone();
-        bound.retain(|port| !runtime.can_listen(*port));
+        bound.retain(|(_, port)| !runtime.can_listen(*port));
         if bound.is_empty() {
             return None;
         }
         // The publisher itself may have bound a port already, so look for the program.
-        let find = move || bound.into_iter().find_map(|port| occupant(publisher, port));
+        let find =
+            move || bound.into_iter().find_map(|(at, port)| occupant_at(publisher, at, port));
         let TakenPort { protocol, port, program, process } = self.work.run(find).await?;
         let port = HostPort { number: port, protocol };
         let holder = program.zip(process).map(|(name, id)| format!(" ({name}, process {id})"));

@@ -40,7 +40,7 @@ pub use change::Change;
 pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Credentials, Start, Ticket};
 pub use listen::listen_inside;
-pub use occupant::{Publisher, occupant};
+pub use occupant::{Publisher, occupant, occupant_at};
 pub use plane::{
     ARGUMENT, StandIn, has_addresses, interface, is_running, parse_mac, readdress,
     remove_leftovers, run_if_asked, set_mac,

@@ -24,9 +24,14 @@ pub enum Publisher {
 /// Publishers do not count as such programs. They keep a port for a moment after its service was removed, and
 /// several nodes can share a machine.
 pub fn occupant(publisher: Publisher, port: HostPort) -> Option<TakenPort> {
+    occupant_at(publisher, Ipv4Addr::UNSPECIFIED, port)
+}
+
+/// Like [`occupant`], for a port that the data plane opens only on `address`.
+pub fn occupant_at(publisher: Publisher, address: Ipv4Addr, port: HostPort) -> Option<TakenPort> {
     let HostPort { number, protocol } = port;
     let (address, own_name) = match publisher {
-        Publisher::DataPlane => (Ipv4Addr::UNSPECIFIED, NAME.to_string_lossy().into_owned()),
+        Publisher::DataPlane => (address, NAME.to_string_lossy().into_owned()),
         Publisher::Proxy(_) if protocol == Protocol::Udp => return None,
         Publisher::Proxy(address) => (address, process_name(std::process::id())?),
     };

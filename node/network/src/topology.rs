@@ -89,6 +89,8 @@ pub enum NameRecord {
     Port(u16, String),
     /// No name of the service has AAAA records.
     NoIpv6,
+    /// The names of the service resolve to its tasks, although its virtual address still forwards.
+    Tasks,
 }
 
 /// The addresses at which sandboxed containers reach only published ports.

@@ -24,7 +24,8 @@ use swarm_model::traffic::POD_NETWORK;
 use swarm_model::view::View;
 use swarm_network::frames_port::for_frames;
 use swarm_network::topology::{
-    self, Endpoint, Identity, LocalTask, Network, NodeAccess, ServiceKey, Services, Topology,
+    self, Endpoint, Identity, LocalTask, NameRecord, Network, NodeAccess, ServiceKey, Services,
+    Topology,
 };
 use swarm_runtime::standalone_options::StandaloneOptions;
 
@@ -315,14 +316,19 @@ fn entry(
         || view.objects.get(&network).is_some_and(|it| it.spec.name().as_str() == "bridge");
     let plain = swarm_model::standalone::unscoped(service.spec.name.as_str());
     let alias = (plain != service.spec.name.as_str() && !is_shared()).then(|| plain.to_owned());
+    // After a change to `dnsrr`, clients still have the virtual address. It works until the spec changes again.
+    let is_virtual = endpoint.mode == EndpointMode::Vip;
+    let lingers = !is_virtual
+        && service.template.standalone().is_none()
+        && service.previous_spec.as_ref().is_some_and(|it| it.endpoint.mode == EndpointMode::Vip);
     topology::Service {
         name: service.spec.name.to_string(),
-        address: address.copied().filter(|_address| endpoint.mode == EndpointMode::Vip),
+        address: address.copied().filter(|_address| is_virtual || lingers),
         balance: endpoint.balance,
         aliases: Vec::from_iter(alias),
         tasks: tasks.iter().copied().filter_map(member).collect(),
         ports: Vec::new(),
-        records: Vec::new(),
+        records: Vec::from_iter(lingers.then(|| (String::new(), NameRecord::Tasks))),
     }
 }
 

@@ -161,10 +161,14 @@ async fn a_task_in_a_network_is_rejected_if_another_program_has_its_host_port() 
         asked
     };
     let ingress = Port { mode: PublishMode::Ingress, ..taken };
-    let mut elsewhere = joined(3, taken);
-    let address = ListenAddress::new(taken, [127, 0, 0, 2].into());
-    Arc::make_mut(&mut elsewhere.template).listen_addresses.push(address);
-    daemon.assign(vec![joined(1, taken), joined(2, ingress), elsewhere]).await;
+    let bound = |task: u128, last: u8| {
+        let mut asked = joined(task, taken);
+        let address = ListenAddress::new(taken, [127, 0, 0, last].into());
+        Arc::make_mut(&mut asked.template).listen_addresses.push(address);
+        asked
+    };
+    daemon.assign(vec![joined(1, taken), joined(2, ingress), bound(3, 2), bound(4, 1)]).await;
+    daemon.until(4, Some(ObservedState::Rejected)).await;
     let end = daemon.until(1, Some(ObservedState::Rejected)).await.expect("the task was assigned");
     let expect = format!("port {} is in use by another program of this node (", taken.host());
     assert!(end.error.starts_with(&expect), "{}", end.error);

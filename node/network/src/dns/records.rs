@@ -168,7 +168,7 @@ fn add(names: &mut Names, domain: &str, at: ServiceKey, service: &Service) {
         let record = match record.clone() {
             NameRecord::Alias(target) => Record::Alias(target),
             NameRecord::Port(number, host) => Record::Service(number, host),
-            NameRecord::NoIpv6 => continue,
+            NameRecord::NoIpv6 | NameRecord::Tasks => continue,
         };
         names.stated.entry((name.to_ascii_lowercase(), at)).or_default().push(record);
     }
@@ -176,7 +176,11 @@ fn add(names: &mut Names, domain: &str, at: ServiceKey, service: &Service) {
     let full = |name: &str| format!("{name}.{domain}");
     let name = service.name.to_ascii_lowercase();
     let ready: BTreeSet<Ipv4Addr> = service.ready().collect();
-    let by_name = service.address.map_or_else(|| ready.clone(), |it| BTreeSet::from([it]));
+    let is_virtual = service.records.iter().all(|it| it.1 != NameRecord::Tasks);
+    let by_name = service
+        .address
+        .filter(|_| is_virtual)
+        .map_or_else(|| ready.clone(), |it| BTreeSet::from([it]));
     let mut add = |name: String, addresses: &BTreeSet<Ipv4Addr>| {
         names.addresses.entry((name, at)).or_default().extend(addresses);
     };

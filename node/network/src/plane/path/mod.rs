@@ -256,16 +256,16 @@ impl Path {
         }
         let took = now.saturating_duration_since(at);
         self.round_trip = Some(self.round_trip.map_or(took, |before| (before * 7 + took) / 8));
-        self.answered_at = Some(now);
+        let is_first = self.answered_at.replace(now).is_none();
         self.sizes.answered(probe.size, now);
-        // Relays and tunnels drop all large MTU probes, so the frames around one tell nothing about the loss.
-        let is_in_search = self.awaited.iter().any(|it| {
-            probe.way == Way::Mesh
-                && it.probe.size > 0
-                && (self.counted.sent..frames).contains(&it.frames)
-        });
-        if is_in_search {
-            self.counted = Counted { sent: frames, received };
+        // A healthy path drops the MTU probes that are too large, and the frames that precede the other node's
+        // key. The frames around those tell nothing about the loss, so only this probe counts.
+        let is_in_search = self
+            .awaited
+            .iter()
+            .any(|it| it.probe.size > 0 && (self.counted.sent..frames).contains(&it.frames));
+        if is_first || is_in_search {
+            self.counted = Counted { sent: frames - 1, received: received.saturating_sub(1) };
         }
         self.count(Counted { sent: frames, received });
     }
@@ -314,6 +314,10 @@ mod tests {
         path.answered(ethernet.id, 9, at(90));
         assert_eq!(path.round_trip(), Some(Duration::from_millis(4)), "a duplicate is ignored");
 
+        for (received, smaller) in (2..).zip(&probes[2..]) {
+            path.answered(smaller.id, received, at(4));
+        }
+
         // Another 100 frames are sent, and 75 of them arrive.
         path.request_probe();
         let (probes, _) = path.check(at(100), Traffic::default(), 101);
@@ -334,7 +338,13 @@ mod tests {
     }
 
     #[test]
-    fn the_search_for_the_mtu_of_a_relay_is_no_loss() {
+    fn the_search_for_the_mtu_is_no_loss() {
+        assert!(loss_of_search(Way::Mesh, 1162).is_some_and(|loss| loss < 50));
+        assert_eq!(loss_of_search(Way::Direct, 1372), Some(0));
+    }
+
+    /// The loss of a path on which only `way` carries frames, and silently drops those above `limit`.
+    fn loss_of_search(way: Way, limit: usize) -> Option<u64> {
         let (mut time, mut frames, mut received) = (now(), 0, 0);
         let (mut path, mut traffic) = (Path::new(true, time), Traffic::default());
         for _ in 0..200 {
@@ -342,17 +352,18 @@ mod tests {
             path.request_probe();
             for probe in path.check(time, traffic, frames).0 {
                 frames += 1;
-                if probe.way == Way::Mesh && probe.size <= 1162 {
+                if probe.way == way && probe.size <= limit {
                     received += 1;
-                    (traffic.received, traffic.relayed) = (received, received);
+                    traffic.received = received;
+                    traffic.relayed += u64::from(way == Way::Mesh);
                     traffic.answered = traffic.sent;
                     path.answered(probe.id, received, time);
                 }
             }
             time += CHECK_INTERVAL;
         }
-        assert_eq!(path.way(), Way::Mesh);
-        assert!(path.loss().is_some_and(|loss| loss < 50), "{:?}", path.loss());
+        assert_eq!(path.way(), way);
+        path.loss()
     }
 
     #[test]
