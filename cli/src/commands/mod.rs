@@ -254,7 +254,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Stack(command) => Box::pin(command.run(global)).await,
         Command::Hub(command) => Box::pin(command.run(global)).await,
         Command::Rebalance(command) => command.run(&global.client()?).await,
-        Command::Object(command) => command.run(&global.client()?).await,
+        Command::Object(command) => command.run(&global.client()?, global).await,
         Command::Registry(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Image(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Bundle(command) => Box::pin(command.run(&global.client()?)).await,

@@ -13,6 +13,7 @@ use super::fields::{Fields, has_content};
 use super::network_status::NetworkStatus;
 use super::write::{Create, Update};
 use super::{Inspect, Rm, list};
+use crate::args::Global;
 use crate::client::Client;
 use crate::commands::shared::scope::Scope;
 use crate::exit::Failure;
@@ -53,19 +54,20 @@ enum Verb {
     /// Store a new version of a KIND
     ///
     /// Services keep their version of the KIND until they are updated with `--force`. Services with `--on-change
-    /// restart` are updated at once; with `--on-change signal`, running tasks get the new version.
+    /// restart` are updated at once, and the command waits for them; with `--on-change signal`, running tasks get
+    /// the new version.
     #[command(after_help = "Example:\n  swarm KIND update --label-add team=b my-KIND")]
     Update(Update),
 }
 
 impl Verb {
-    async fn run<S: Declaration>(self, client: &Client) -> Result<(), Failure> {
+    async fn run<S: Declaration>(self, client: &Client, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Create(command) => command.run::<S>(client).await,
             Self::Inspect(command) => command.run(client, S::KIND).await,
             Self::Ls { scope, options } => list::<S>(client, scope, options).await,
             Self::Rm(command) => command.run(client, S::KIND).await,
-            Self::Update(command) => command.run::<S>(client).await,
+            Self::Update(command) => command.run::<S>(client, global).await,
         }
     }
 }
@@ -113,7 +115,14 @@ impl SpecVisitor for Describe {
             .mut_subcommand("update", |update| {
                 let update = Fields::add_options::<S>(update, false);
                 let about = "Change the labels and settings of a KIND";
-                if has_content::<S>() { update } else { update.about(about).long_about(about) }
+                if has_content::<S>() {
+                    return update;
+                }
+                // No service follows an object without content, so there is nothing to wait for.
+                let hide = |update: Command, id| update.mut_arg(id, |it| it.hide(true));
+                let update =
+                    ["detach", "monitor", "timeout", "quiet"].into_iter().fold(update, hide);
+                update.about(about).long_about(about)
             });
         let command = with_name(command, S::KIND);
         match S::KIND {
@@ -135,10 +144,14 @@ fn example(create: &Command) -> String {
     format!("Example:\n  swarm KIND create {}--label team=a my-KIND", written.collect::<String>())
 }
 
-type Run = for<'a> fn(Verb, &'a Client) -> LocalBoxFuture<'a, Result<(), Failure>>;
+type Run = for<'a> fn(Verb, &'a Client, &'a Global) -> LocalBoxFuture<'a, Result<(), Failure>>;
 
-fn run<S: Declaration>(verb: Verb, client: &Client) -> LocalBoxFuture<'_, Result<(), Failure>> {
-    Box::pin(verb.run::<S>(client))
+fn run<'a, S: Declaration>(
+    verb: Verb,
+    client: &'a Client,
+    global: &'a Global,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(verb.run::<S>(client, global))
 }
 
 /// Finds the function that runs the commands of a kind.
@@ -169,9 +182,9 @@ impl ObjectCommand {
     ///
     /// # Errors
     /// When the node refuses or does not answer.
-    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
         match self.0 {
-            Given::Common(verb, run) => run(verb, client).await,
+            Given::Common(verb, run) => run(verb, client, global).await,
             Given::NetworkStatus(command) => command.run(client).await,
         }
     }

@@ -3,15 +3,20 @@
 use clap::Args;
 use serde_json::json;
 use swarm_model::kind::Declaration;
+use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::ordering::IntoMap as _;
-use swarm_native::types::Written;
+use swarm_model::service::Service;
+use swarm_native::types::{ServiceEntry, Written};
 use swarm_options::key_value;
 
+use super::fields::has_content;
 use super::{Entry, Fields, path};
+use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::commands::label_changes::LabelChanges;
+use crate::commands::service::{Awaited, WaitOptions, wait_for_all};
 use crate::exit::Failure;
 use crate::output;
 
@@ -55,16 +60,23 @@ pub(crate) struct Update {
     #[command(flatten)]
     fields: Fields,
     #[command(flatten)]
+    wait: WaitOptions,
+    #[command(flatten)]
     guard: Guard,
 }
 
 impl Update {
-    /// Stores a new version of the object and prints the name or id that the user gave.
+    /// Stores a new version of the object, prints the name or id that the user gave, and waits for the services
+    /// that are updated to that version.
     ///
     /// # Errors
-    /// When the file cannot be read, or another user changed the object meanwhile.
-    pub(crate) async fn run<S: Declaration>(self, client: &Client) -> Result<(), Failure> {
-        let Self { reference, labels: changes, fields, guard } = self;
+    /// When the file cannot be read, another user changed the object meanwhile, or the update of a service fails.
+    pub(crate) async fn run<S: Declaration>(
+        self,
+        client: &Client,
+        global: &Global,
+    ) -> Result<(), Failure> {
+        let Self { reference, labels: changes, fields, wait, guard } = self;
         if fields.is_empty() && changes.is_empty() {
             let kind = S::KIND;
             let message = format!("nothing to change: see `swarm {kind} update --help`");
@@ -89,12 +101,42 @@ impl Update {
                 S::KIND
             ));
         }
-        output::line(&reference)
+        output::line(&reference)?;
+        // The node names each service that it updates in a warning.
+        if wait.detach || !has_content::<S>() || written.warnings.is_empty() {
+            return Ok(());
+        }
+        Box::pin(wait_for_users(client, global, written.version, &wait)).await
     }
+}
+
+/// Waits for the updates that began together with this `version` of a config or secret.
+async fn wait_for_users(
+    client: &Client,
+    global: &Global,
+    version: Version,
+    wait: &WaitOptions,
+) -> Result<(), Failure> {
+    let all: Vec<ServiceEntry> = client.get("/v1/services", &[]).await?;
+    let follows = |service: &Service| {
+        // An update that has failed at once is already being rolled back.
+        service.update.as_ref().is_some_and(|it| it.to == version || it.from == version)
+    };
+    let awaited = |service: Service| Awaited {
+        id: service.id.to_string(),
+        name: service.spec.name.to_string(),
+        update: Some(version),
+        needs: Vec::new(),
+    };
+    let services: Vec<_> =
+        all.into_iter().map(|it| it.service).filter(follows).map(awaited).collect();
+    wait_for_all(client, global, &services, wait).await
 }
 
 #[cfg(test)]
 mod tests {
+    use swarm_model::meta::Meta;
+
     use super::*;
     use crate::commands::fake_node::{self, FakeNode};
     use crate::exit::Exit;
@@ -139,6 +181,29 @@ mod tests {
             let node = node(9);
             assert_eq!(node.run(&format!("{kind} create x Cargo.toml")).await, Ok(()));
             assert_eq!(node.changes(), [format!("POST /v1/{kind}s/create")]);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_update_fails_if_a_service_that_follows_it_is_rolled_back() {
+        // The update of the fake service has the version 7.
+        for (version, detach, fails) in [(7, "", true), (7, " --detach", false), (8, "", false)] {
+            let node = FakeNode::new(move |request| match request.split_once(' ') {
+                Some(("POST", _)) => {
+                    json!({"ID": "0", "Version": version, "Revision": 11, "Warnings": ["web follows"]})
+                }
+                Some((_, target)) if target.starts_with("/v1/configs") => {
+                    json!({"ID": "0".repeat(25), "Meta": Meta::default(), "Spec": {"Name": "x", "Data": "aGk="}})
+                }
+                Some((_, target)) if target.contains("/progress") => {
+                    fake_node::progress("failed", "rolled_back", "service web was rolled back", &[])
+                }
+                Some((_, "/v1/services")) => json!([fake_node::service("Update", "Rolling", "")]),
+                _ => fake_node::service("Update", "Rolling", ""),
+            });
+            let ended = node.run(&format!("config update{detach} x Cargo.toml")).await;
+            let failure = ended.err().map(|it| it.message.contains("rolled back"));
+            assert_eq!(failure, fails.then_some(true), "{version}{detach}");
         }
     }
 
