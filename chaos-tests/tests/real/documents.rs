@@ -183,6 +183,7 @@ async fn the_scenario_of_files_passes() -> Result<()> {
         "exit 2: a typo",
         "service shop updated\n  - Mode.Replicated.Replicas: 2\n  + Mode.Replicated.Replicas: 3\n",
         "To make exactly this change:\nswarm apply --if-revision ",
+        "exit 4: not the planned file",
         "config shop.conf updated\nservice shop updated\n",
         "greeting = good evening",
         "service shop removed\nconfig shop.conf removed\n",

@@ -47,6 +47,10 @@ swarm apply typo.yaml || echo "exit $?: a typo"
 # See it first
 sed -i 's/Replicas: 2/Replicas: 3/' shop.yaml
 swarm apply --dry-run --set shop shop.yaml
+cp shop.yaml planned.yaml
+planned=$(swarm apply --dry-run --format '{{.Apply}}' --set shop planned.yaml)
+sed -i 's/Replicas: 3/Replicas: 30/' planned.yaml
+$planned || echo "exit $?: not the planned file"
 
 # What counts as a difference
 echo 'greeting = good evening' > shop.conf

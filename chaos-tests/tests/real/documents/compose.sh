@@ -32,6 +32,7 @@ swarm exec shop_client cat /run/secrets/key
 # Change it
 sed -i 's/hello/good evening/' index.html
 swarm stack deploy --dry-run -c compose.yaml shop
+$(swarm stack deploy --dry-run --format '{{.Apply}}' -c compose.yaml shop)
 swarm stack deploy -c compose.yaml shop
 swarm exec shop_client wget -qO- http://web/
 

@@ -50,6 +50,8 @@ pub(crate) struct Change<'a> {
     /// The parameters of `/v1/apply`.
     pub(crate) query: &'a [(&'a str, &'a str)],
     pub(crate) guard: &'a Guard,
+    /// The digest of the files, for the command that a plan prints.
+    pub(crate) digest: Option<&'a str>,
     pub(crate) format: &'a Format,
     pub(crate) wait: &'a WaitOptions,
 }
@@ -205,7 +207,7 @@ impl Change<'_> {
         forecast: &plan::Forecast,
         mut object: Value,
     ) -> Result<(), Failure> {
-        let again = plan::planned(forecast.revision);
+        let again = plan::planned(forecast.revision, self.digest);
         match self.format {
             Format::Table if answer.objects.is_empty() => {}
             Format::Table => {

@@ -4,6 +4,7 @@
 //! result and waits for the services.
 
 mod change;
+mod digest;
 mod older_node;
 mod show;
 mod sources;
@@ -20,6 +21,7 @@ use crate::output::format::Format;
 use crate::output::inspect;
 
 pub(crate) use change::{Change, ChangeOptions, Declaration};
+pub(crate) use digest::Digest;
 
 /// Create and change the objects that a file declares
 ///
@@ -69,6 +71,8 @@ pub(crate) struct Apply {
     pull: bool,
     #[command(flatten)]
     pub(crate) change: ChangeOptions,
+    #[command(flatten)]
+    digest: Digest,
 }
 
 impl Apply {
@@ -86,6 +90,10 @@ impl Apply {
             request.secrets.iter_mut().for_each(|secret| secret.data = Data::default());
             return inspect::one(&serde_json::json!(request), &Format::Json);
         }
+        let digest = match &content {
+            Content::Native(request) => self.digest.of_native(request)?,
+            Content::Kubernetes(objects, _) => self.digest.of_manifests(objects)?,
+        };
         let client = global.client()?;
         let request = match &mut content {
             Content::Native(_) if self.delete => {
@@ -108,6 +116,7 @@ impl Apply {
             request,
             query: &query,
             guard: &self.change.guard,
+            digest: Some(&digest),
             format: &self.change.format,
             wait: &self.change.wait,
         };

@@ -18,9 +18,9 @@ pub(super) fn own_words() -> Vec<String> {
 }
 
 /// Builds the command that applies a plan. `words` is the command line that produced the plan. The resulting
-/// command fails if the state changed after `revision`. `name` is the name that the plan generated for a new
-/// service, and is added to the command unless the user gave a name.
-pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) -> String {
+/// command fails if the state changed after `revision`. `more` is an option with its value, such as the name that
+/// the plan generated for a new service. It is added to the command unless the user gave it.
+pub(super) fn command(words: &[String], revision: Revision, more: Option<[&str; 2]>) -> String {
     let mut out = vec!["swarm".to_owned()];
     // The words that name the command: a noun and a verb, or `apply` alone. New options are inserted after them.
     let mut missing = 2;
@@ -45,8 +45,8 @@ pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) 
                 out.push(word.clone());
                 if missing == 0 {
                     out.extend(["--if-revision".to_owned(), revision.to_string()]);
-                    let name = name.filter(|_| !has_name(words.as_slice()));
-                    out.extend(name.into_iter().flat_map(|name| ["--name".into(), name.into()]));
+                    let more = more.filter(|[name, _]| !has_option(words.as_slice(), name));
+                    out.extend(more.into_iter().flatten().map(str::to_owned));
                 }
             }
         }
@@ -56,9 +56,9 @@ pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) 
 }
 
 /// The command line of this process without `plan` and `--dry-run`, guarded so that it fails if the state changed
-/// after `revision`.
-pub(crate) fn planned(revision: Revision) -> String {
-    command(&own_words(), revision, None)
+/// after `revision`, or if its files no longer have this `digest`.
+pub(crate) fn planned(revision: Revision, digest: Option<&str>) -> String {
+    command(&own_words(), revision, digest.map(|it| ["--if-digest", it]))
 }
 
 /// The name of an option without its value.
@@ -66,8 +66,8 @@ fn option(word: &str) -> &str {
     word.split_once('=').map_or(word, |(option, _)| option)
 }
 
-fn has_name(words: &[String]) -> bool {
-    words.iter().take_while(|word| *word != "--").any(|word| option(word) == "--name")
+fn has_option(words: &[String], name: &str) -> bool {
+    words.iter().take_while(|word| *word != "--").any(|word| option(word) == name)
 }
 
 #[cfg(test)]
@@ -76,7 +76,7 @@ mod tests {
 
     fn check(line: &[&str], name: Option<&str>, expect: &str) {
         let words: Vec<_> = line.iter().map(|word| (*word).to_owned()).collect();
-        assert_eq!(command(&words, Revision(42), name), expect);
+        assert_eq!(command(&words, Revision(42), name.map(|it| ["--name", it])), expect);
     }
 
     #[test]

@@ -260,7 +260,7 @@ impl PlanOptions {
         });
         let words = apply::own_words();
         let (own, program) = words.split_at(words.len().saturating_sub(program_words));
-        let apply = apply::command(own, forecast.revision, name);
+        let apply = apply::command(own, forecast.revision, name.map(|it| ["--name", it]));
         let apply = program.iter().fold(apply, |line, word| format!("{line} {}", quote(word)));
         match &self.format {
             Format::Table => line(&text(&forecast, &apply))?,

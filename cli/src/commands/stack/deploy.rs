@@ -7,7 +7,7 @@ use super::builds::Builds;
 use super::sources::Sources;
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::apply::{Change, ChangeOptions};
+use crate::commands::apply::{Change, ChangeOptions, Digest};
 use crate::commands::service::with_registry_auth;
 use crate::exit::Failure;
 
@@ -49,6 +49,8 @@ pub(crate) struct DeployOptions {
     #[arg(long, value_enum, default_value = "always", hide_possible_values = true)]
     #[arg(value_name = "always|changed|never")]
     resolve_image: Resolve,
+    #[command(flatten)]
+    digest: Digest,
     /// Name of the stack
     stack: Name,
 }
@@ -84,6 +86,7 @@ impl DeployOptions {
         how: &ChangeOptions,
     ) -> Result<(), Failure> {
         let (mut content, project, rendered) = self.sources.collect(&self.stack)?;
+        let digest = self.digest.of_stack(&rendered.objects)?;
         self.builds.run(client, rendered, &mut content, how.dry_run).await?;
         project.upload(client, &content).await?;
         let pull = self.resolve_image == Resolve::Always;
@@ -92,7 +95,7 @@ impl DeployOptions {
         let query: Vec<_> = switches.map(|(name, _)| (name, "true")).collect();
         let ChangeOptions { format, wait, guard, .. } = how;
         let request = crate::commands::apply::Declaration::Stack(&self.stack, &content);
-        let change = Change { request, query: &query, guard, format, wait };
+        let change = Change { request, query: &query, guard, digest: Some(&digest), format, wait };
         change.make(client, global).await
     }
 }

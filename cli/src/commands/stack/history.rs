@@ -106,8 +106,15 @@ impl Release {
                 .into_iter()
                 .chain(dry_run.then_some(("dry-run", "true"))),
         );
-        Change { request: Declaration::Rollback(&self.stack), query: &query, guard, format, wait }
-            .make(client, global)
-            .await
+        Change {
+            request: Declaration::Rollback(&self.stack),
+            query: &query,
+            guard,
+            digest: None,
+            format,
+            wait,
+        }
+        .make(client, global)
+        .await
     }
 }

@@ -52,6 +52,7 @@ async fn remove(
         request: crate::commands::apply::Declaration::Native(&ApplyRequest::default()),
         query: &[("stack", stack.as_str()), ("prune", "true")],
         guard: &Guard::default(),
+        digest: None,
         format: &Format::Table,
         wait,
     };
