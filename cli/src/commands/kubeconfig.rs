@@ -4,14 +4,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarm_kubectl::SOCKET_NAME;
 use swarm_manifest::duration;
-use swarm_model::config::Data;
 use swarm_model::name::Name;
 use swarm_model::namespace::Namespace;
+use swarm_native::client_files::{self, KubeUser};
 use swarm_native::types::{Identity, KUBECONFIG_PATH, KubeconfigAccess};
-use swarm_net::port::SERVER_NAME;
+use swarm_net::port::{KeyAndCertificate, SERVER_NAME};
 
 use crate::args::Global;
 use crate::client::{Client, Endpoint, Remote};
@@ -90,9 +90,16 @@ impl Kubeconfig {
             );
             server.set_ip(Ipv4Addr::LOCALHOST.into());
         }
-        let cluster = cluster(&format!("{server}{prefix}"), &access.server_name, access.authority);
-        let user = key_user(access.certificate, access.key);
-        print((&format!("swarm{prefix}"), &cluster), ("swarm-admin", &user), namespace)
+        let KubeconfigAccess { server_name, authority, certificate, key, .. } = access;
+        let config = client_files::Kubeconfig {
+            name: &format!("swarm{prefix}"),
+            server: &format!("{server}{prefix}"),
+            trust: Some((&server_name, &authority)),
+            user_name: "swarm-admin",
+            user: KubeUser::Key(KeyAndCertificate { key, certificate }),
+            namespace,
+        };
+        output::line(&config.text())
     }
 }
 
@@ -104,49 +111,19 @@ async fn of_context(
     let identity: Identity = client.get("/v1/whoami", &[]).await?;
     let (settings, own) = (remote.settings(), remote.context.key()?);
     let user = match settings.token {
-        Some(token) => json!({"token": token}),
+        Some(token) => KubeUser::Token(token),
         // The kubeconfig then works after the next login too.
-        None if settings.is_login => {
-            let [certificate, key] = remote.context.key_files();
-            json!({"client-certificate": certificate, "client-key": key})
-        }
-        None => key_user(own.certificate, own.key),
+        None if settings.is_login => KubeUser::KeyFiles(remote.context.key_files()),
+        None => KubeUser::Key(own),
     };
-    let cluster = cluster(client.destination(), SERVER_NAME, settings.port.certificate);
     let name = &remote.context.name;
-    print(
-        (&format!("{name}{}", client.destination().prefix()), &cluster),
-        (name, &user),
-        namespace.or(identity.namespace),
-    )
-}
-
-fn cluster(address: &impl std::fmt::Display, name: &str, authority: String) -> Value {
-    json!({
-        "server": format!("https://{address}"), "tls-server-name": name,
-        "certificate-authority-data": Data::from(authority.into_bytes()),
-    })
-}
-
-fn key_user(certificate: String, key: String) -> Value {
-    let [certificate, key] = [certificate, key].map(|pem| Data::from(pem.into_bytes()));
-    json!({"client-certificate-data": certificate, "client-key-data": key})
-}
-
-fn print(
-    (name, cluster): (&str, &Value),
-    (user_name, user): (&str, &Value),
-    namespace: Option<Namespace>,
-) -> Result<(), Failure> {
-    let mut context = json!({"cluster": name, "user": user_name});
-    if let Some(namespace) = namespace {
-        context["namespace"] = namespace.to_string().into();
-    }
-    let config = json!({
-        "apiVersion": "v1", "kind": "Config", "current-context": name,
-        "contexts": [{"name": name, "context": context}],
-        "clusters": [{"name": name, "cluster": cluster}],
-        "users": [{"name": user_name, "user": user}],
-    });
-    output::line(&format!("{config:#}"))
+    let config = client_files::Kubeconfig {
+        name: &format!("{name}{}", client.destination().prefix()),
+        server: &client.destination().to_string(),
+        trust: Some((SERVER_NAME, &settings.port.certificate)),
+        user_name: name,
+        user,
+        namespace: namespace.or(identity.namespace),
+    };
+    output::line(&config.text())
 }

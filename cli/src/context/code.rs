@@ -5,25 +5,17 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use swarm_model::access::CredentialKind;
+use swarm_gate::INVITATION;
 use swarm_native::types::PortInfo;
 use swarm_net::ca::digest;
 
 use crate::exit::Failure;
 
 const PREFIX: &str = "SWMCTX-1-";
-const INVITATION: &str = "swmi_";
-const TOKEN: &str = "swmt_";
 /// The context learns further managers from the first that answers.
 const ADDRESSES_MAX: usize = 3;
 /// Length of the checksum, which tells a mistyped code from a revoked one.
 const CHECK: usize = 4;
-
-/// Draws a token or the secret of an invitation.
-pub(crate) fn new_secret(kind: CredentialKind) -> String {
-    let prefix = if kind == CredentialKind::Invitation { INVITATION } else { TOKEN };
-    format!("{prefix}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>()))
-}
 
 #[derive(PartialEq, Eq)]
 pub(crate) struct Code {
@@ -87,6 +79,9 @@ impl FromStr for Code {
 
 #[cfg(test)]
 mod tests {
+    use swarm_gate::new_secret;
+    use swarm_model::access::CredentialKind;
+
     use super::*;
 
     #[test]

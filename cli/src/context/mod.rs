@@ -12,19 +12,20 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use swarm_model::name::Name;
 use swarm_model::ordering::OrderBy as _;
+use swarm_native::client_files::PEM_FILES;
 use swarm_native::types::PortInfo;
 use swarm_net::port::{Connector, KeyAndCertificate};
 
 use crate::exit::{Exit, Failure};
 
-pub(crate) use code::{Code, new_secret};
+pub(crate) use code::Code;
 
 /// The name that stands for the node of this machine.
 pub(crate) const LOCAL: &str = "local";
 const SETTINGS: &str = "context.json";
-const AUTHORITY: &str = "ca.pem";
-const CERTIFICATE: &str = "cert.pem";
-const KEY: &str = "key.pem";
+const AUTHORITY: &str = PEM_FILES[0];
+const CERTIFICATE: &str = PEM_FILES[1];
+const KEY: &str = PEM_FILES[2];
 /// The file with the name of the context in use. No context can have this name.
 const CURRENT: &str = ".current";
 

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::future::BoxFuture;
 use ring::digest::SHA256;
 use swarm_access::{Caller, Denial, FromHub, Rights};
@@ -16,6 +18,10 @@ use swarm_model::units::Timestamp;
 use crate::backend::{Backend, MeshAddresses, ProposeError};
 use crate::identity::token;
 use crate::window::Windows;
+
+/// The beginning of the secret of an invitation.
+pub const INVITATION: &str = "swmi_";
+const TOKEN: &str = "swmt_";
 
 /// The only way from the APIs to the node. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -48,6 +54,12 @@ pub enum Proof<'a> {
 /// SHA-256 in lower-case hex, the form in which credentials are stored.
 pub fn digest(bytes: &[u8]) -> String {
     ring::digest::digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Draws a token or the secret of an invitation.
+pub fn new_secret(kind: CredentialKind) -> String {
+    let prefix = if kind == CredentialKind::Invitation { INVITATION } else { TOKEN };
+    format!("{prefix}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>()))
 }
 
 /// An id that only a client who knows `text` can compute.

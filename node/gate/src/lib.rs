@@ -33,7 +33,7 @@ pub use self::calls::trust::ImageUse;
 pub use self::calls::views::Views;
 #[cfg(doc)]
 use crate::backend::Backend;
-pub use entrance::{Gate, Proof, digest};
+pub use entrance::{Gate, INVITATION, Proof, digest, new_secret};
 pub use login::Confirmed;
 pub use pass::Pass;
 pub use sessions::SessionPort;

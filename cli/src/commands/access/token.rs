@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use swarm_gate::digest;
+use swarm_gate::{digest, new_secret};
 use swarm_manifest::duration;
 use swarm_model::access::CredentialKind;
 use swarm_model::namespace::Namespace;
@@ -13,7 +13,7 @@ use swarm_native::types::{AuditAnswer, CredentialEntry, CredentialRequest, PortI
 use super::shared::{remove, subject};
 use crate::client::Client;
 use crate::commands::shared::scope::Scope;
-use crate::context::{Code, new_secret};
+use crate::context::Code;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 use crate::{clock, output};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use swarm_gate::digest;
+use swarm_gate::{digest, new_secret};
 use swarm_manifest::duration;
 use swarm_model::access::CredentialKind;
 use swarm_model::name::Name;
@@ -16,7 +16,6 @@ use swarm_native::types::{
 };
 
 use crate::client::Client;
-use crate::context::new_secret;
 use crate::exit::Failure;
 use crate::output;
 

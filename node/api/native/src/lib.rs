@@ -60,7 +60,7 @@ pub use axum::body::Body as Archive;
 pub use errors::{OUTDATED, Refusal};
 pub use federation::kinds::HubKind;
 pub use last_line::{LINES_READ, LastLine};
-pub use port::{ViaKubeconfig, browser};
+pub use port::{ViaKubeconfig, browser, client_files};
 pub use replica::{Reading, Replica};
 pub use routes::needs;
 use swarm_alerts::last_line;

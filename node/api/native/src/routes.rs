@@ -154,7 +154,9 @@ fn of_dashboard() -> Vec<Route> {
 
 /// The routes for accounts and their rights.
 fn of_access() -> Vec<Route> {
-    use super::access::{accounts, credentials, grants, login, namespaces, reviews, roles};
+    use super::access::{
+        accounts, credentials, downloads, grants, login, namespaces, reviews, roles,
+    };
     vec![
         get("/v1/accounts", PerEntry(LIST, USERS), accounts::list),
         post("/v1/accounts", PerEntry(CREATE, USERS), accounts::create),
@@ -162,6 +164,7 @@ fn of_access() -> Vec<Route> {
         get("/v1/credentials", PerEntry(LIST, CREDENTIALS), credentials::list),
         post("/v1/credentials", PerEntry(CREATE, CREDENTIALS), credentials::create),
         delete("/v1/credentials/{ref}", PerEntry(DELETE, CREDENTIALS), credentials::remove),
+        post("/v1/client-files", PerEntry(CREATE, CREDENTIALS), downloads::create),
         get("/v1/namespaces", PerEntry(LIST, NAMESPACES), namespaces::list),
         post("/v1/namespaces", Right(CREATE, NAMESPACES), namespaces::create),
         get("/v1/namespaces/{ref}", PerEntry(GET, NAMESPACES), namespaces::inspect),

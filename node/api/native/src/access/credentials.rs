@@ -147,14 +147,22 @@ pub(crate) async fn create(
     Json(request): Json<CredentialRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
+    Ok(answer::json(StatusCode::CREATED, &register(&api, &write, request).await?))
+}
+
+pub(super) async fn register(
+    api: &Api,
+    write: &Write,
+    request: CredentialRequest,
+) -> Result<CredentialEntry, ApiError> {
     let CredentialRequest { subject, kind, digest, ttl_ms, namespace, description } = request;
     validate(&digest, &description)?;
     if ttl_ms.is_some_and(|it| !(1..=TTL_MAX_MS).contains(&it)) {
         return Err(ApiError::invalid("TtlMs must be between 1 millisecond and 100 years"));
     }
-    let (access, now) = (current(&api).await, api.backend.now());
-    namespace.iter().try_for_each(|it| super::namespaces::check_exists(&api, it))?;
-    let (account, creation) = holder(&api, &access, subject.as_deref())?;
+    let (access, now) = (current(api).await, api.backend.now());
+    namespace.iter().try_for_each(|it| super::namespaces::check_exists(api, it))?;
+    let (account, creation) = holder(api, &access, subject.as_deref())?;
     let is_invitation = kind == CredentialKind::Invitation;
     // A signed token is not stored, so nothing can depend on it.
     let is_parent =
@@ -183,11 +191,11 @@ pub(crate) async fn create(
         .chain(tidied)
         .chain([AccessEdit::AddCredential(new.clone())])
         .collect();
-    commit(&api, &write, new.id, edits).await?;
+    commit(api, write, new.id, edits).await?;
     // A retry has drawn another id than the request that took effect.
     let access = api.backend.access();
     let stored = access.credential_with(&new.digest).filter(|it| it.account == account);
-    Ok(answer::json(StatusCode::CREATED, &entry(&access, stored.unwrap_or(&new))))
+    Ok(entry(&access, stored.unwrap_or(&new)))
 }
 
 /// Revokes a credential, and those that were registered with it.

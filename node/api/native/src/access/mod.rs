@@ -4,6 +4,7 @@
 pub(super) mod accounts;
 mod change;
 pub(super) mod credentials;
+pub(super) mod downloads;
 pub(super) mod grants;
 mod id_token;
 pub(crate) mod kube_secrets;

@@ -45,6 +45,17 @@ pub(crate) fn of(view: &View) -> Option<PortInfo> {
     })
 }
 
+pub(crate) fn check_open(view: &View) -> Result<(), ApiError> {
+    if view.cluster.as_ref().is_some_and(|it| it.spec.api_listen) {
+        return Ok(());
+    }
+    Err(ApiError::conflict("the API port is closed: open it with `swarm update --api-listen on`"))
+}
+
+pub(crate) fn not_open_yet() -> ApiError {
+    ApiError::unavailable("the API port is not open yet: retry soon, or see the leader's log")
+}
+
 /// The certificates of the current CA and the former ones.
 pub(crate) fn authorities(view: &View) -> Vec<String> {
     let stored = view.cluster.iter().flat_map(|it| &it.port_authority);
@@ -64,11 +75,7 @@ pub(crate) async fn port(
     extensions: Extensions,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    if !read.view.cluster.as_ref().is_some_and(|it| it.spec.api_listen) {
-        return Err(ApiError::conflict(
-            "the API port is closed: open it with `swarm update --api-listen on`",
-        ));
-    }
+    check_open(&read.view)?;
     let is_manager = api.backend.facts().role == Role::Manager;
     let own = extensions.get::<watch::Receiver<State>>().filter(|_| is_manager);
     let end = Instant::now() + api.backend.timing().stretch(OPENING);
@@ -81,5 +88,5 @@ pub(crate) async fn port(
             (State::Open | State::Closed, _) => sleep(POLL).await,
         }
     }
-    Err(ApiError::unavailable("the API port is not open yet: retry soon, or see the leader's log"))
+    Err(not_open_yet())
 }

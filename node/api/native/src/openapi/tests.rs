@@ -223,6 +223,7 @@ use crate::{access, containers, objects, routes};
         access::credentials::list,
         access::credentials::create,
         access::credentials::remove,
+        access::downloads::create,
         access::namespaces::list,
         access::namespaces::create,
         access::namespaces::inspect,

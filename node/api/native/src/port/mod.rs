@@ -5,6 +5,7 @@
 
 pub mod browser;
 mod client;
+pub mod client_files;
 pub(crate) mod dashboard;
 pub(crate) mod kubeconfig;
 mod limits;
