@@ -90,6 +90,8 @@ const SIGN_IN: &[(&str, &str)] = &[
     ("api /v1/dashboard/links -X POST", "=403"),
     (r#"web -H "Authorization: Bearer $(cat token)" https://10.66.0.1:2377/v1/rights"#, "=401"),
     ("api /containers/json", "=404"),
+    ("api /api/kinds", r#""plural":"secrets""#),
+    ("api /api/v1/pods -H 'Origin: http://127.0.0.1:8080'", "=403"),
 ];
 
 const ROUTES: &[(&str, &str)] = &[
@@ -183,6 +185,8 @@ const WORKER: &[(&str, &str)] = &[
         "(hidden)",
     ),
     ("api /v1/services/bad -X DELETE", "at most the role viewer"),
+    ("api /apis/apps/v1/namespaces/default/deployments/bad -X DELETE", "at most the role viewer"),
+    ("api /api/v1/secrets", "=403"),
     (r#"api /v1/accounts -d '{"Subject":"user:new"}'"#, "=403"),
     ("terminal 'web.1/terminal?namespace=shop' 'end\\n'", "403 Forbidden"),
     ("root access-token create --for bob >bob; root grant add viewer --to bob", ""),

@@ -106,6 +106,24 @@ impl Catalog {
         sorted.into_iter().map(|it| it.3).collect()
     }
 
+    /// Each kind once, in its preferred version.
+    pub(crate) fn preferred(&self) -> Vec<&Resource> {
+        let is_candidate = |it: &&Resource| {
+            it.custom().is_some()
+                || Resource::built_in(it.kind()).is_some_and(|own| own.version() == it.version())
+        };
+        let mut all: Vec<&Resource> = Vec::new();
+        // The versions of a custom kind follow each other.
+        for it in self.0.iter().filter(is_candidate) {
+            match all.last_mut().filter(|last| last.kind() == it.kind()) {
+                Some(last) if rank(it.group().1) < rank(last.group().1) => *last = it,
+                Some(_) => {}
+                None => all.push(it),
+            }
+        }
+        all
+    }
+
     /// The `APIResource` of each resource and subresource in an API version.
     pub(crate) fn entries(&self, version: &str) -> Vec<Value> {
         let mut all = Vec::new();

@@ -2,6 +2,7 @@
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use swarm_access::resources::LIST;
 use swarm_kube::why_unknown;
 
 use crate::call::Call;
@@ -32,7 +33,7 @@ pub(crate) fn answer(call: &Call, path: &[&str]) -> Option<Reply> {
         _ if call.method != Method::GET => return None,
         ["version"] => return Some(reply::ok(&version())),
         ["api"] | ["api", "v1"] => Default::default(),
-        ["apis"] | ["apis", _] | ["apis", _, _] | ["openapi", ..] => {
+        ["api", "kinds"] | ["apis"] | ["apis", _] | ["apis", _, _] | ["openapi", ..] => {
             call.node.0.translating().backend().view()
         }
         _ => return None,
@@ -47,6 +48,9 @@ pub(crate) fn answer(call: &Call, path: &[&str]) -> Option<Reply> {
         return openapi::answer(Resource::all(&view), rest, accepted);
     }
     let catalog = Catalog::of(&view);
+    if path == ["api", "kinds"] {
+        return Some(reply::ok(&listable(call, &catalog)));
+    }
     let mut versions = catalog.versions();
     versions.retain(|it| (*it == "v1") == (path[0] == "api"));
     let mut groups = versions.chunk_by(|one, other| split(one).0 == split(other).0);
@@ -71,6 +75,25 @@ pub(crate) fn answer(call: &Call, path: &[&str]) -> Option<Reply> {
     };
     (document["kind"], document["apiVersion"]) = (kind.into(), "v1".into());
     Some(reply::ok(&document))
+}
+
+/// The answer at `/api/kinds`, which Kubernetes lacks: the kinds that the caller may list in the namespace of the
+/// query, or else across namespaces.
+fn listable(call: &Call, catalog: &Catalog) -> Value {
+    let (rights, namespace) = (call.node.0.backend().rights(), call.get("namespace"));
+    let is_allowed = |it: &&Resource| {
+        let place = if it.is_namespaced() { namespace } else { "" };
+        let action = crate::access::action(LIST, it.group().0, [place, it.plural(), "", ""]);
+        let spans = place.is_empty() && (it.is_namespaced() || it.kind() == "Namespace");
+        swarm_access::admit_named(rights, &action, spans).is_ok()
+    };
+    let entry = |it: &Resource| {
+        json!({
+            "apiVersion": it.version(), "kind": it.object_kind(), "plural": it.plural(),
+            "namespaced": it.is_namespaced(), "custom": it.custom().is_some(),
+        })
+    };
+    catalog.preferred().into_iter().filter(is_allowed).map(entry).collect()
 }
 
 fn group(versions: &[&str]) -> Value {

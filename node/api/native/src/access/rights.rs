@@ -61,7 +61,8 @@ pub(crate) async fn rights(State(api): State<Api>, params: Params) -> Result<Res
 
 fn actions(own: &Rights, namespace: Option<&Namespace>) -> Vec<String> {
     let mut all = Vec::from_iter(own.sees_values(namespace).then(|| "get values".to_owned()));
-    for resource in ALL {
+    let is_tenant = own.tenant(namespace).is_some();
+    for resource in ALL.iter().filter(|it| is_tenant || !it.name.ends_with("/tenant")) {
         let name = if *resource == USAGE { "pods.metrics.k8s.io" } else { resource.name };
         for verb in [GET, LIST, WATCH, CREATE, UPDATE, DELETE] {
             let action = Action::new(verb, *resource, namespace);

@@ -55,7 +55,8 @@ impl Client {
             Users::Tasks | Users::Kubeconfig { .. } => return Box::pin(self.of_api(request)).await,
         };
         let (method, path) = (request.method().clone(), request.uri().path());
-        let is_native = Dialect::of_path(path) == Dialect::Native;
+        let dialect = Dialect::of_path(path);
+        let is_native = dialect == Dialect::Native;
         if let Some(why) =
             browser::refusal(request.headers(), is_plain).filter(|_| is_plain || is_native)
         {
@@ -71,11 +72,10 @@ impl Client {
         let changes_login = matches!(path, "/v1/dashboard/sessions" | "/v1/invitations/redeem");
         let mut response = if changes_login && method != Method::DELETE {
             Box::pin(self.redeem(request)).await
-        } else if is_native || !is_plain {
+        } else if dialect != Dialect::Docker || !is_plain {
             Box::pin(self.of_api(request)).await
         } else {
-            ApiError::no_route("this port serves only the dashboard and the native API")
-                .into_response()
+            ApiError::no_route("this port does not serve Docker's API").into_response()
         };
         browser::protect(response.headers_mut());
         if changes_login { last(response) } else { response }
@@ -163,7 +163,7 @@ impl Client {
             });
         let token = token.transpose()?;
         let gate = self.port.served.native.gate();
-        let has_sessions = dialect == Dialect::Native && !matches!(self.port.users, Users::Tasks);
+        let has_sessions = dialect != Dialect::Docker && !matches!(self.port.users, Users::Tasks);
         let identify = || {
             if let Some(token) = token.filter(|_| has_sessions) {
                 return gate.enter(token, self.session_port());

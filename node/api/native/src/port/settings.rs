@@ -71,7 +71,7 @@ pub struct ViaKubeconfig;
 pub(super) enum Users {
     /// The cluster's accounts, with all APIs.
     Accounts,
-    /// Browsers on this machine, with the native API and a token.
+    /// Browsers on this machine, with the native and the Kubernetes API, and a token.
     Dashboard,
     /// Service accounts with a signed token, from inside the cluster.
     Tasks,

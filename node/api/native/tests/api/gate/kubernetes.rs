@@ -162,3 +162,30 @@ async fn aliases_have_one_budget_for_all_files_of_a_request() {
     let files = vec![json!({"Name": "a.yaml", "Text": text}); 5];
     User::root().refused(APPLY, &json!({"Files": files}), "more than 64 MiB").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_is_told_exactly_the_kinds_that_it_may_list() {
+    let root = super::growth::node("widgets").await;
+    root.ok("POST /v1/namespaces", &json!({"Name": "blog"})).await;
+    let all = root.get("/api/kinds").await;
+    let all = all.as_array().unwrap();
+    let count = |kind: &str| all.iter().filter(|it| it["kind"] == kind).count();
+    assert_eq!(["Widget", "Event", "HorizontalPodAutoscaler"].map(count), [1; 3]);
+    for grant in ["metrics", "viewer", "editor shop", "admin blog"] {
+        let user = root.user(&grant.replace(' ', "-"), &[grant]).await;
+        for namespace in ["", "blog"] {
+            let told = user.get(&format!("/api/kinds?namespace={namespace}")).await;
+            for kind in all {
+                let [version, plural] =
+                    ["apiVersion", "plural"].map(|it| kind[it].as_str().unwrap());
+                let api = if version == "v1" { "api" } else { "apis" };
+                let is_placed = kind["namespaced"] == true && !namespace.is_empty();
+                let place = if is_placed { "/namespaces/blog" } else { "" };
+                let line = format!("GET /{api}/{version}{place}/{plural}");
+                let (status, text) = user.send(&line, &Value::Null).await;
+                let is_told = told.as_array().unwrap().contains(kind);
+                assert_eq!(is_told, status == 200, "{grant}: {line}: {text}");
+            }
+        }
+    }
+}
