@@ -1,7 +1,7 @@
 //! Updates in networks without a spare address. A task gets its addresses when it is created, so its predecessor
 //! has to end before that, and it cannot be staged.
 
-use std::net::Ipv4Addr;
+use core::net::Ipv4Addr;
 
 use swarm_model::address::Holder;
 use swarm_model::id::ObjectId;
