@@ -100,8 +100,8 @@ impl Engine {
     }
 }
 
-/// Whether `problem` is a cause, or a node's effect on a service of a tenant that has a channel. That channel hears
-/// nothing of nodes.
+/// Whether `problem` is a cause, or a node's effect on a service of a tenant that has a channel. That channel
+/// hears nothing of nodes.
 fn needs_alert(table: &Alerts, problem: &AlertProblem) -> bool {
     let Some(cause) = problem.caused_by else { return true };
     matches!((cause, problem.target), (AlertTarget::Node(_), AlertTarget::Service(_)))
@@ -187,11 +187,19 @@ fn tell(table: &Alerts, step: &mut AlertStep, now: Timestamp) {
     }
     let recent = table.sent.iter().filter(|it| apart(**it, now) < HOUR).count();
     let is_digest = recent >= policy.messages_per_hour() as usize;
-    // Noisy services and fleets must not delay the news that a node is down.
+    let is_first_of_tenant = |new: &Alert| {
+        let is_told = |it: &Alert| {
+            it.problem.namespace == new.problem.namespace
+                && it.told_at.is_some_and(|at| apart(at, now) < HOUR)
+        };
+        table.receivers().any(|it| it.owner.is_some() && it.gets(new))
+            && !table.open.values().chain(&table.resolved).any(|it| is_told(it))
+    };
+    // Noisy services and fleets must not delay the news that a node is down, or that a quiet tenant has a problem.
     let is_urgent = |it: &Alert| {
         it.told_at.or(it.ended_at).is_none()
             && it.problem.rule.severity() == AlertSeverity::Critical
-            && it.problem.namespace.is_none()
+            && (it.problem.namespace.is_none() || is_first_of_tenant(it))
     };
     let is_held = is_digest && table.sent.last().is_some_and(|it| apart(*it, now) < DIGEST);
     let is_grouped = |it: &Alert| it.changed_at.is_some_and(|at| apart(at, now) >= policy.group());

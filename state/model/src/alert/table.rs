@@ -1,4 +1,4 @@
-//! The table of alerts. Each part has a fixed limit, or a fixed number of entries for each service, node and tenant.
+//! The table of alerts. Each part has a fixed limit, in all or for each service, node and tenant.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
