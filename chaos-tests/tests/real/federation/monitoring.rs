@@ -119,6 +119,21 @@ async fn a_lost_node_under_a_fleet_is_one_problem_of_the_hub() -> Result<()> {
     Ok(())
 }
 
+#[test(needs(SITE, NFT))]
+async fn a_hub_with_rights_in_its_tenants_hears_nothing_of_the_sites_own_services() -> Result<()> {
+    let lab = Lab::start(1, 0).await?;
+    let (hub, site) = (&lab.hub, lab.site("berlin", "kind=store").await?);
+    site.run(
+        "swarm alert settings --group 1s; swarm alert rule set service-down --for 1s
+        swarm service create -d --name private --constraint node.labels.none==1 --runtime process true",
+    )
+    .await?;
+    hub.shows("swarm alert ls", "Site berlin: Service private").await?;
+    site.run("swarm hub update --rights tenants").await?;
+    hub.shows("swarm alert ls | grep private | grep -vc Ended || true", "0\n").await?;
+    site.shows("swarm alert ls | grep private", "firing").await.map(drop)
+}
+
 async fn bad_release(lab: &Lab, site: &Place) -> Result<()> {
     const POS: &str = r#"{namespace="default",fleet="pos""#;
     let hub = &lab.hub;

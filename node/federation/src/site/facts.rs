@@ -82,21 +82,3 @@ pub(super) fn problems(fed: &Federation, view: &View, fleets: &[FleetReport]) ->
     all.order_by_key(|it| !it.critical);
     all
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_hub_that_is_limited_to_its_tenants_hears_nothing_of_the_sites_own_services() {
-        let hears = |rights, rule, place: Option<Namespace>| {
-            let terms = HubTerms { hub: "key".to_owned(), rights, required_key: None };
-            is_for_hub(&terms, &View::default(), rule, place.as_ref())
-        };
-        let own = || Some(Namespace::default());
-        assert!(hears(HubRights::View, AlertRule::ServiceDown, own()));
-        assert!(!hears(HubRights::Tenants, AlertRule::ServiceDown, own()));
-        assert!(!hears(HubRights::Tenants, AlertRule::BackupFailed, None));
-        assert!(hears(HubRights::Tenants, AlertRule::NodeDown, None));
-    }
-}
