@@ -15,6 +15,7 @@ pub(super) enum Rule {
     TornStart,
     BadBackup,
     NoRecovery,
+    WrongMessages,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! `chaos life`: draws a site, and the commands and faults of its life. Real daemons live it while a client writes
-//! numbered rows. `ledger`, `recovery` and `audit` have the rules.
+//! numbered rows. `ledger`, `recovery`, `pager` and `audit` have the rules.
 
 mod audit;
 mod bucket;
@@ -10,6 +10,7 @@ mod feature;
 mod hub;
 mod ledger;
 mod machine;
+mod pager;
 mod plan;
 mod recovery;
 mod setup;
@@ -193,6 +194,7 @@ async fn live_here(plan: &Plan, out: &Path) -> Outcome {
         }
         world.note("# end");
         world.heal().await?;
+        world.await_ends(0).await?;
         world.audit().await
     });
     let result = result.await.and(keep_logs(&world, out));

@@ -7,6 +7,7 @@ use swarm_chaos::real::Stopwatch;
 
 use super::database::{self, PORT};
 use super::feature::Property as P;
+use super::pager::Pager;
 use super::recovery::PATIENCE;
 use super::world::{BOXES, HUB, World};
 
@@ -23,6 +24,7 @@ impl World {
         }
 
         self.must(0, &format!("swarm init --advertise-addr {}", self.machines[0].address)).await?;
+        self.must(0, &Pager::set_up()).await?;
         if self.plan.has(P::Tenant) {
             let limits = format!("--quota storage=200m --allow port={PORT}");
             self.must(0, &format!("swarm namespace create shop {limits}")).await?;

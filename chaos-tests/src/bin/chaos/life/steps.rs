@@ -23,6 +23,8 @@ impl World {
         let holders = BOXES.into_iter().filter(|it| database::runs_on(&self.machines[*it]));
         self.holder = holders.min_by_key(|it| self.is_silent(*it)).unwrap_or(self.holder);
 
+        self.pager.is_judged &=
+            !step.action.shifts_clock() && !matches!(step.action, A::Drill | A::RestoreSite);
         match step.action {
             A::Heal => return self.heal().await,
             A::RestoreHub => return self.restore_hub().await,
@@ -39,6 +41,10 @@ impl World {
             }
             let lasts = !step.overlaps && step.action.has_victim();
             self.pass(if lasts { FAULT_ACTS } else { REST / 2 }).await?;
+            let silent = BOXES.into_iter().find(|it| self.is_silent(*it));
+            if let Some(silent) = silent.filter(|_| was_calm && lasts && self.desk().is_some()) {
+                self.await_message(silent).await?;
+            }
             // Tasks need no leader. With a failover, a node that is cut off may have to stop them.
             let must_serve = was_calm && step.action == A::CutLink && !self.plan.has(P::Failover);
             if must_serve && !self.serves(PATIENCE).await? {

@@ -18,6 +18,7 @@ use super::database;
 use super::feature::{Action, Property as P};
 use super::ledger::{Ledger, Rows};
 use super::machine::Machine;
+use super::pager::Pager;
 use super::plan::Plan;
 
 /// The numbers of the site's machines.
@@ -68,6 +69,7 @@ pub(super) struct World {
     /// Runs since the first backup at the present target.
     pub(super) protected: Stopwatch,
     pub(super) bucket: Option<Bucket>,
+    pub(super) pager: Pager,
     pub(super) transcript: Vec<String>,
     jobs: BTreeMap<usize, Job>,
     codes: BTreeMap<usize, i32>,
@@ -96,6 +98,7 @@ impl World {
             acknowledged: 0,
             protected: Stopwatch::start(),
             bucket: if plan.has(P::ToS3) { Some(Bucket::start(&lan).await?) } else { None },
+            pager: Pager::start(&lan)?,
             transcript: Vec::new(),
             jobs: BTreeMap::new(),
             codes: BTreeMap::new(),
