@@ -208,7 +208,8 @@ impl Report<'_> {
                     "The port for networks is blocked between nodes",
                     &format!("no direct answer from {}", nodes.join(", ")),
                     &format!(
-                        "Open UDP port {port} between the nodes. Until then, containers have at best a slower path."
+                        "Open UDP port {port} between the nodes. Until then, containers have at \
+                         best a slower path."
                     ),
                 ];
                 self.add((AlertRule::PathBlocked, ""), texts, Verb::NetworkStatus.alone());
