@@ -45,6 +45,9 @@ export interface Call {
   namespace?: string;
   query?: Record<string, string | number | boolean | string[] | undefined>;
   body?: unknown;
+  /** The beginning of a path of the Kubernetes API. */
+  root?: "api/" | "apis/";
+  accept?: string;
   anonymous?: boolean;
   /** Asks the node that serves the page, even while the page shows a site. */
   direct?: boolean;
@@ -62,6 +65,8 @@ export function queryString(query: Call["query"] = {}): string {
 }
 
 function errorIn(body: unknown, status?: number): ApiError | undefined {
+  if (isRecord(body) && body.kind === "Status")
+    return new ApiError(String(body.message), String(body.reason), status);
   if (!isRecord(body) || "State" in body || typeof body.Code !== "string") return undefined;
   return new ApiError(String(body.Message), body.Code, status);
 }
@@ -71,6 +76,7 @@ export async function send(method: string, path: string, call: Call = {}): Promi
   const headers = new Headers({ "Content-Type": "application/json" });
   if (bearer) headers.set("Authorization", `Bearer ${bearer}`);
   if (call.namespace) headers.set("Swarm-Namespace", call.namespace);
+  if (call.accept) headers.set("Accept", call.accept);
   const request: RequestInit = {
     method,
     headers,
@@ -80,7 +86,8 @@ export async function send(method: string, path: string, call: Call = {}): Promi
     redirect: "error",
   };
   const at = call.direct ? "" : site;
-  const response = await fetch(routeUrl(path + queryString(call.query), at), request).catch(() => {
+  const url = routeUrl(path + queryString(call.query), at, call.root);
+  const response = await fetch(url, request).catch(() => {
     throw new ApiError("The node does not answer.", "unreachable");
   });
   if (at === site) noteClock(response.headers.get("Date"));

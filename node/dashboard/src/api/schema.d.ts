@@ -48,7 +48,7 @@ export interface components {
             Target: components["schemas"]["AlertTarget"];
             Task?: components["schemas"]["TaskId"] | null;
         };
-        AlertRule: "no-quorum" | "node-down" | "out-of-memory" | "restarts" | "service-down" | "update-failed" | "job-failed" | "service-degraded" | "disk-usage" | "disk-filling" | "memory-usage" | "certificate" | "doctor" | "logs-lost" | "backup-failed" | "backup-overdue" | "rollout-halted" | "site-offline" | "site-cloned" | "hub-restored" | "release-failed" | "fleet-unhealthy" | "crashes" | "job-overdue" | "storage-quota" | "kernel-limit" | "port-taken" | "quarantine" | "sink-failing" | "cannot-restart" | "channel-failing" | "network-full" | "no-failover" | "stays-locked" | "site-critical" | "site-warning" | "fleet-empty";
+        AlertRule: "no-quorum" | "node-down" | "out-of-memory" | "restarts" | "service-down" | "update-failed" | "job-failed" | "service-degraded" | "disk-usage" | "disk-filling" | "memory-usage" | "certificate" | "doctor" | "logs-lost" | "backup-failed" | "backup-overdue" | "rollout-halted" | "site-offline" | "site-cloned" | "hub-restored" | "release-failed" | "fleet-unhealthy" | "crashes" | "job-overdue" | "storage-quota" | "kernel-limit" | "port-taken" | "quarantine" | "sink-failing" | "cannot-restart" | "channel-failing" | "network-full" | "no-failover" | "stays-locked" | "site-critical" | "site-warning" | "fleet-empty" | "disk-fault" | "share-fault" | "network-fault" | "path-blocked" | "address-unheld" | "image-lost" | "token-expiring" | "namespace-quota";
         AlertSeverity: "warning" | "critical";
         AlertSilence: {
             By: string;
@@ -220,6 +220,21 @@ export interface components {
         } | {
             Request: components["schemas"]["ProbeRequest"];
         };
+        ClientFile: {
+            Credential: components["schemas"]["CredentialEntry"];
+            Data: components["schemas"]["Data"];
+            Server: string;
+        };
+        ClientFileRequest: {
+            Address?: string | null;
+            Namespace?: components["schemas"]["Namespace"] | null;
+            Page?: string | null;
+            Program: components["schemas"]["ClientProgram"];
+            Site?: components["schemas"]["Name"] | null;
+            Subject?: string | null;
+            TtlMs: number;
+        };
+        ClientProgram: "kubectl" | "docker";
         Cluster: {
             Authority?: components["schemas"]["Authority"];
             CaCertificate: number[];

@@ -10,8 +10,8 @@ export const base = new URL(".", location.href);
 export const siteLink = (name: string) => `./?site=${encodeURIComponent(name)}#/`;
 
 /** The URL of a route. A site chooses the ids in a path, and must not lead a call to its hub or to another site. */
-export function routeUrl(path: string, at = site): string {
-  const root = `${base.href}${at && `sites/${encodeURIComponent(at)}/`}v1/`;
+export function routeUrl(path: string, at = site, api = "v1/"): string {
+  const root = `${base.href}${at && `sites/${encodeURIComponent(at)}/`}${api}`;
   const { href } = new URL(root + path);
   if (!href.startsWith(root)) throw new Error("A name or id is invalid, so the request was not sent.");
   return href;

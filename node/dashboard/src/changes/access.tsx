@@ -7,7 +7,7 @@ import { DAY } from "../lib/format";
 import { namespace } from "../state/route";
 import { can, namespacesWith, rights } from "../state/session";
 import { Command } from "../ui/text";
-import { choicesOf } from "./change";
+import { type Field, choicesOf } from "./change";
 import { offer } from "./dialog";
 
 const SUBJECTS = "user:NAME or account:NAMESPACE/NAME";
@@ -110,8 +110,22 @@ export function removeGrant({ ID, Subject, Role, Namespace }: Api["GrantEntry"])
   );
 }
 
+export const ownAccount = () => /^(user|account):.*/.exec(rights.value?.Subject ?? "")?.[0];
+
+export const LIFETIME_FIELD: Field = {
+  label: "Valid for",
+  half: true,
+  value: "30",
+  choices: [
+    ["1", "1 day"],
+    ["30", "30 days"],
+    ["90", "90 days"],
+    ["365", "1 year"],
+  ],
+};
+
 export function createToken() {
-  const own = /^(user|account):.*/.exec(rights.value?.Subject ?? "")?.[0];
+  const own = ownAccount();
   const forOthers = can("create serviceaccounts/token", "*");
   return (
     !rights.value?.Worker &&
@@ -123,17 +137,7 @@ export function createToken() {
       fields: {
         subject: { label: "Subject", value: own, hint: SUBJECTS, shownIf: () => forOthers },
         description: { label: "Description", half: true, optional: true, placeholder: "Optional" },
-        days: {
-          label: "Valid for",
-          half: true,
-          value: "30",
-          choices: [
-            ["1", "1 day"],
-            ["30", "30 days"],
-            ["90", "90 days"],
-            ["365", "1 year"],
-          ],
-        },
+        days: LIFETIME_FIELD,
       },
       plan: async ({ subject, description, days }) => {
         const { secret, digest } = await newSecret("token");

@@ -2,11 +2,11 @@
 import { Bell, BellOff, Plus, Send, Trash2 } from "lucide-preact";
 import { post, remove } from "../api/client";
 import type { Channel, Silence, Target } from "../api/types";
-import { option, swarm, swarmIn } from "../lib/command";
+import { option, swarmIn } from "../lib/command";
 import { HOUR } from "../lib/format";
 import { nodeReference } from "../model/links";
 import { nodesById, servicesById, targetId } from "../state/cluster";
-import { can } from "../state/session";
+import { can, tenantFor } from "../state/session";
 import { offer } from "./dialog";
 
 /** How requests and commands name a target; nothing if it is gone, or the caller may not silence it. */
@@ -72,8 +72,13 @@ export function endSilence({ Silence: { Target, Rule } }: Silence) {
 
 const isMail = ({ kind }: Record<string, string>) => kind === "email";
 
-export const addChannel = () =>
-  can("create alertchannels") &&
+const mayChannel = (verb: string, tenant?: string) =>
+  can(`${verb} alertchannels${tenant ? "/tenant" : ""}`, tenant);
+/** Any namespace that is no tenant selects the cluster's channels. */
+export const channelsOf = (tenant?: string) => ({ namespace: tenant ?? "default" });
+
+export const addChannel = (tenant = tenantFor("alertchannels")) =>
+  mayChannel("create", tenant) &&
   offer("Add channel", Plus, {
     title: "Add a channel",
     verb: "Add channel",
@@ -106,8 +111,9 @@ export const addChannel = () =>
         effect:
           kind === "heartbeat"
             ? "The cluster calls this URL every minute."
-            : "Alerts are sent to this channel from now on.",
-        command: swarm(
+            : `Alerts${tenant ? ` of the tenant ${tenant}` : ""} are sent to this channel from now on.`,
+        command: swarmIn(
+          tenant,
           "alert",
           "channel",
           "add",
@@ -117,26 +123,30 @@ export const addChannel = () =>
           ...option("--from", From),
           ...To.flatMap((it) => ["--to", it]),
         ),
-        apply: () => post("alerts/channels", { body: { Name: name, Kind: kind, URL: url, From, To } }),
+        apply: () =>
+          post("alerts/channels", {
+            ...channelsOf(tenant),
+            body: { Name: name, Kind: kind, URL: url, From, To },
+          }),
       };
     },
   });
 
-export const testChannel = ({ Name, Host }: Channel) =>
-  can("update alertchannels") &&
+export const testChannel = ({ Name, Host }: Channel, tenant?: string) =>
+  mayChannel("update", tenant) &&
   offer("Test", Send, {
     title: `Test ${Name}`,
     verb: "Send test",
     done: "Test message delivered",
     plan: () => ({
       effect: `One test message is sent to ${Host}.`,
-      command: swarm("alert", "channel", "test", Name),
-      apply: () => post(`alerts/channels/${encodeURIComponent(Name)}/test`),
+      command: swarmIn(tenant, "alert", "channel", "test", Name),
+      apply: () => post(`alerts/channels/${encodeURIComponent(Name)}/test`, channelsOf(tenant)),
     }),
   });
 
-export const removeChannel = ({ Name }: Channel) =>
-  can("delete alertchannels") &&
+export const removeChannel = ({ Name }: Channel, tenant?: string) =>
+  mayChannel("delete", tenant) &&
   offer("Remove", Trash2, {
     title: `Remove the channel ${Name}`,
     verb: "Remove",
@@ -144,7 +154,7 @@ export const removeChannel = ({ Name }: Channel) =>
     danger: true,
     plan: () => ({
       effect: "The channel gets no further messages.",
-      command: swarm("alert", "channel", "rm", Name),
-      apply: () => remove(`alerts/channels/${encodeURIComponent(Name)}`),
+      command: swarmIn(tenant, "alert", "channel", "rm", Name),
+      apply: () => remove(`alerts/channels/${encodeURIComponent(Name)}`, channelsOf(tenant)),
     }),
   });

@@ -13,7 +13,7 @@ export interface Difference {
 export interface Field {
   label: string;
   value?: string;
-  kind?: "integer" | "decimal" | "lines" | "secret";
+  kind?: "integer" | "decimal" | "lines" | "secret" | "file";
   choices?: Choices;
   placeholder?: string;
   hint?: string;

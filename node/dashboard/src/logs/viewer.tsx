@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Service } from "../api/types";
 import { swarmIn } from "../lib/command";
+import { saveFile } from "../lib/files";
 import { DAY, HOUR, MINUTE, count, some, sum } from "../lib/format";
 import { useSettled } from "../state/query";
 import { param, setParams } from "../state/route";
@@ -28,9 +29,7 @@ function download(name: string, blocks: Block[]) {
   const text = blocks
     .flatMap((it) => it.lines)
     .map((it) => `${it.At} ${it.TaskName}@${it.NodeHostname} ${plainText(it.Line)}\n`);
-  const href = URL.createObjectURL(new Blob(text, { type: "text/plain" }));
-  Object.assign(document.createElement("a"), { href, download: `${name}.log` }).click();
-  setTimeout(() => URL.revokeObjectURL(href), MINUTE);
+  saveFile(`${name}.log`, text);
 }
 
 function Log({

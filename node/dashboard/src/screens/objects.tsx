@@ -20,9 +20,12 @@ interface Props<T> {
   /** The page of an object, for kinds that have one. */
   href?: (object: T) => string;
   actions?: (object: T) => Action[];
+  create?: Action | false;
+  edit?: (object: T) => Action | false;
 }
 
-export function Objects<T extends Named>({ kind, columns, empty, show, href, actions }: Props<T>) {
+export function Objects<T extends Named>(props: Props<T>) {
+  const { kind, columns, empty, show, href, actions, create, edit } = props;
   const query = useQuery(kind, () => read<T[]>(`${kind}s`, { namespace: "*" }), onTypes(kind, "service"));
   const name = (it: T) =>
     show ? (
@@ -38,6 +41,7 @@ export function Objects<T extends Named>({ kind, columns, empty, show, href, act
       query={where(query, (it) => isSelected(it.Spec.Namespace))}
       rowKey={(it) => it.ID}
       empty={empty}
+      tools={<ActionButton action={create} primary />}
       text={(it) => [it.Spec.Name, it.Spec.Namespace, ...usersOf(it.ID).map((user) => user.Name)].join(" ")}
       open={(it) => href?.(it) ?? (show && (() => show(it)))}
       columns={[
@@ -55,9 +59,10 @@ export function Objects<T extends Named>({ kind, columns, empty, show, href, act
         kind !== "volume" && { title: "Changed", width: 130, cell: (it) => <Time at={it.Meta.UpdatedAt} /> },
       ]}
       actions={{
-        count: actions ? 2 : 1,
+        count: (actions ?? edit) ? 2 : 1,
         cell: (it) => (
           <>
+            <ActionButton action={edit?.(it)} iconFor={it.Spec.Name} />
             <ActionButton action={removeObject(kind, it)} iconFor={it.Spec.Name} />
             {actions && <Menu quiet label={`Actions for ${it.Spec.Name}`} actions={actions(it)} />}
           </>

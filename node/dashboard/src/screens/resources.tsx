@@ -2,8 +2,10 @@
 import { FileText, KeyRound, Network as NetworkIcon, Package } from "lucide-preact";
 import { type Api, get, read } from "../api/client";
 import type { Network } from "../api/types";
+import { createContent, updateContent } from "../changes/contents";
 import { showDetails } from "../changes/dialog";
 import { swarmIn } from "../lib/command";
+import { fromBase64 } from "../lib/files";
 import { bytes, clip, compare, imageName } from "../lib/format";
 import { ServiceNames } from "../model/links";
 import { services, tasks, thisNode } from "../state/cluster";
@@ -23,8 +25,7 @@ const command = (...words: string[]) => swarmIn(namespace.value, ...words);
 const isReadable = (config: Config) => can("get values", config.Spec.Namespace ?? "default");
 
 function showConfig(config: Config) {
-  const text = () =>
-    new TextDecoder().decode(Uint8Array.from(atob(config.Spec.Data), (it) => it.charCodeAt(0)));
+  const text = () => new TextDecoder().decode(fromBase64(config.Spec.Data));
   showDetails(
     `Config ${config.Spec.Name}`,
     isReadable(config) ? (
@@ -72,6 +73,8 @@ function Configs() {
     <Objects<Config>
       kind="config"
       show={showConfig}
+      create={createContent("config")}
+      edit={(it) => updateContent("config", it)}
       empty={
         <Empty
           icon={FileText}
@@ -94,8 +97,10 @@ function Configs() {
 
 function Secrets() {
   return (
-    <Objects
+    <Objects<Config>
       kind="secret"
+      create={createContent("secret")}
+      edit={(it) => updateContent("secret", it)}
       columns={[]}
       empty={
         <Empty
@@ -194,10 +199,10 @@ export function ResourcesScreen() {
         base={["resources"]}
         current={route.value.path[1]}
         tabs={[
-          { id: "networks", view: <Networks /> },
+          can("list networks", "*") && { id: "networks", view: <Networks /> },
           can("list configmaps", "*") && { id: "configs", view: <Configs /> },
           can("list secrets", "*") && { id: "secrets", view: <Secrets /> },
-          { id: "images", view: <Images /> },
+          can("list images", "*") && { id: "images", view: <Images /> },
         ]}
       />
     </>

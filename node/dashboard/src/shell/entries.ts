@@ -9,18 +9,22 @@ import {
   type LucideIcon,
   ScrollText,
   Server,
+  Shapes,
   SunMoon,
 } from "lucide-preact";
 import { read } from "../api/client";
 import type { Volume } from "../api/types";
 import { createToken, inviteUser } from "../changes/access";
 import { addChannel } from "../changes/alerts";
+import { clientFileAction } from "../changes/client-files";
+import { createContent } from "../changes/contents";
 import { createTenant } from "../changes/namespaces";
 import { addNode, nodeActions } from "../changes/nodes";
 import { type Named, RESOURCES } from "../changes/objects";
 import { serviceActions } from "../changes/services";
 import { volumeActions } from "../changes/volumes/actions";
 import { capital } from "../lib/format";
+import { idOf, kindLink, kubernetesLink, loadKinds, loadTable, titleOf } from "../model/kubernetes";
 import { nodeLink, serviceLink } from "../model/links";
 import { volumeLink } from "../model/volumes";
 import { switchTheme } from "../state/browser";
@@ -61,6 +65,8 @@ export function knownEntries(): Entry[] {
     ...services.flatMap((it) => actions(serviceActions(it), it.Name, it.Namespace)),
     ...nodes.value.flatMap((it) => actions(nodeActions(it), nodeName(it))),
     ...actions([addNode(), inviteUser(), createToken(), createTenant(), addChannel()]),
+    ...actions([createContent("secret"), createContent("config")]),
+    ...actions([clientFileAction("kubectl"), clientFileAction("docker")]),
     { kind: "Page", icon: SunMoon, label: "Switch theme", run: switchTheme },
     { kind: "Page", icon: Keyboard, label: "Keyboard shortcuts", run: showHelp },
     { kind: "Page", icon: LogOut, label: "Sign out", run: signOut },
@@ -83,6 +89,22 @@ const volumeEntries = (volume: Volume) => [
   ...actions(volumeActions(volume), volume.Spec.Name, volume.Spec.Namespace),
 ];
 
+/** Workloads, claims, ConfigMaps and Secrets are found as the native objects that are made from them. */
+const SEARCHED = ["services", "ingresses.networking.k8s.io"];
+
+async function kubernetesEntries(): Promise<Entry[]> {
+  const kinds = await loadKinds("");
+  const objects = kinds
+    .filter((it) => SEARCHED.includes(idOf(it)))
+    .map(async (kind) =>
+      (await loadTable(kind, "")).rows.map(({ object: { metadata: it } }) =>
+        place(`Kubernetes ${kind.kind}`, Shapes, it.name, () => kubernetesLink(kind, it), it.namespace),
+      ),
+    );
+  const lists = kinds.map((it) => place("Kubernetes kind", Shapes, titleOf(it), () => kindLink(it)));
+  return [...(await Promise.all(objects)).flat(), ...lists];
+}
+
 export async function loadEntries(): Promise<Entry[]> {
   const kinds = Object.entries(RESOURCES).filter(([, resource]) => can(`list ${resource}`, "*"));
   const lists = kinds.map(async ([kind]) => {
@@ -99,5 +121,6 @@ export async function loadEntries(): Promise<Entry[]> {
       ),
     );
   });
-  return (await Promise.all(lists)).flat();
+  // A site of version 0.12 does not list its kinds.
+  return (await Promise.all([...lists, kubernetesEntries().catch(() => [])])).flat();
 }

@@ -11,6 +11,7 @@ import {
   Rocket,
   ScrollText,
   Server,
+  Shapes,
 } from "lucide-preact";
 import type { FunctionComponent } from "preact";
 import { AccessScreen } from "../screens/access/screen";
@@ -18,6 +19,8 @@ import { ActivityScreen } from "../screens/activity/screen";
 import { DeployScreen } from "../screens/deploy/screen";
 import { RolloutScreen } from "../screens/fleet/rollout";
 import { FleetScreen } from "../screens/fleet/screen";
+import { KubernetesScreen } from "../screens/kubernetes/list";
+import { KubernetesObjectScreen } from "../screens/kubernetes/object";
 import { LogsScreen } from "../screens/logs";
 import { NodeScreen } from "../screens/nodes/node";
 import { NodesScreen } from "../screens/nodes/list";
@@ -35,7 +38,8 @@ export interface Screen {
   title: string;
   icon: LucideIcon;
   group?: string;
-  right?: string;
+  /** One of these is enough. */
+  rights?: string[];
   onlyOnHub?: boolean;
   view: FunctionComponent;
   /** The view of one object, and the place of the object's name in the path. */
@@ -56,17 +60,17 @@ const SCREENS: Screen[] = [
     id: "services",
     title: "Services",
     icon: Box,
-    right: "list deployments",
+    rights: ["list deployments"],
     view: ServicesScreen,
     detail: { view: ServiceScreen, nameAt: 2 },
   },
-  { id: "logs", title: "Logs", icon: ScrollText, right: "get pods/log", view: LogsScreen },
+  { id: "logs", title: "Logs", icon: ScrollText, rights: ["get pods/log"], view: LogsScreen },
   {
     id: "nodes",
     title: "Nodes",
     icon: Server,
     group: "Cluster",
-    right: "list nodes",
+    rights: ["list nodes"],
     view: NodesScreen,
     detail: { view: NodeScreen, nameAt: 1 },
   },
@@ -75,7 +79,7 @@ const SCREENS: Screen[] = [
     title: "Volumes",
     icon: HardDrive,
     group: "Cluster",
-    right: "list persistentvolumeclaims",
+    rights: ["list persistentvolumeclaims"],
     view: VolumesScreen,
     detail: { view: VolumeScreen, nameAt: 2 },
   },
@@ -84,15 +88,23 @@ const SCREENS: Screen[] = [
     title: "Resources",
     icon: Layers,
     group: "Cluster",
-    right: "list networks",
+    rights: ["list networks", "list configmaps", "list secrets"],
     view: ResourcesScreen,
+  },
+  {
+    id: "kubernetes",
+    title: "Kubernetes",
+    icon: Shapes,
+    group: "Cluster",
+    view: KubernetesScreen,
+    detail: { view: KubernetesObjectScreen, nameAt: 3 },
   },
   {
     id: "activity",
     title: "Activity",
     icon: Activity,
     group: "Manage",
-    right: "list events",
+    rights: ["list events"],
     view: ActivityScreen,
   },
   { id: "access", title: "Access", icon: KeyRound, group: "Manage", view: AccessScreen },
@@ -101,12 +113,12 @@ const SCREENS: Screen[] = [
     title: "Deploy",
     icon: Rocket,
     group: "Manage",
-    right: "create deployments",
+    rights: ["create deployments"],
     view: DeployScreen,
   },
 ];
 
-export const isAllowed = ({ right }: Screen) => !right || can(right, "*");
+export const isAllowed = ({ rights }: Screen) => rights?.some((it) => can(it, "*")) ?? true;
 export const allowedScreens = () => SCREENS.filter((it) => isAllowed(it) && (isHub.value || !it.onlyOnHub));
 
 export function currentScreen() {

@@ -4,6 +4,7 @@ import { get, messageOf, post, remove, setToken, signInReason, token } from "../
 import { isInvitation, newSecret, secretIn } from "../api/credentials";
 import { site } from "../api/site";
 import type { Rights, Session } from "../api/types";
+import { namespace as selected } from "./route";
 
 export const rights = signal<Rights | undefined>(undefined);
 export const isSigningIn = signal(false);
@@ -24,6 +25,12 @@ export function can(right: string, namespace?: string): boolean {
 }
 
 export const namespacesWith = (right: string) => namespaces.value.filter((name) => can(right, name));
+
+/** The tenant whose own audit log or channels the page shows; nothing for those of the cluster. */
+export function tenantFor(resource: "audit" | "alertchannels"): string | undefined {
+  const own = namespacesWith(`list ${resource}/tenant`);
+  return own.find((it) => it === selected.value) ?? (can(`list ${resource}`) ? undefined : own[0]);
+}
 
 const exchange = (Secret: string) =>
   post<Session>("dashboard/sessions", {

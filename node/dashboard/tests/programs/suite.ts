@@ -6,11 +6,14 @@ import { startCluster } from "../harness/cluster";
 import { IS_FULL } from "../harness/system";
 import { badInput } from "../scenarios/bad-input";
 import { changes } from "../scenarios/changes";
+import { clientFiles } from "../scenarios/client-files";
+import { contents } from "../scenarios/contents";
 import { deploys } from "../scenarios/deploy";
 import { edits } from "../scenarios/edits";
 import { fleet } from "../scenarios/fleet";
 import { insideSites } from "../scenarios/inside-sites";
 import { keyboard } from "../scenarios/keyboard";
+import { kubernetes } from "../scenarios/kubernetes";
 import { logs } from "../scenarios/logs";
 import { outages } from "../scenarios/outages";
 import { roles } from "../scenarios/roles";
@@ -45,6 +48,9 @@ try {
     edits,
     deploys,
     changes,
+    contents,
+    kubernetes,
+    clientFiles,
     volumes,
     badInput,
     outages,

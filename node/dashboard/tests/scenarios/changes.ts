@@ -206,6 +206,28 @@ export const changes: Scenario[] = [
     },
   })),
   {
+    name: "a heartbeat that arrives counts as delivering",
+    async run(tab) {
+      await local.run(`swarm alert channel add pulse heartbeat ${RECEIVER}/pulse`);
+      await until("the heartbeat has arrived", () => received.has("/pulse"));
+      await tab.open("activity/channels");
+      await tab.sees("Delivering", tab.row("pulse"));
+      await tab.check("heartbeat");
+      await local.run("swarm alert channel rm pulse");
+    },
+  },
+  {
+    name: "the export and the import on the page of a volume work while it is in use",
+    role: "editor",
+    async run(tab) {
+      await tab.open("volumes/research/notebook-data");
+      const section = tab.page.getByRole("region", { name: "Export and import" });
+      await local.run((await section.locator("code").allTextContents()).join("\n"));
+      await tab.check("volume-export");
+      await local.run("swarm -n research volume rm notebook-data-copy");
+    },
+  },
+  {
     name: "the test button of a channel sends a message",
     async run(tab) {
       await local.run(

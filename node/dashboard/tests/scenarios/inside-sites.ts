@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import type { Scenario } from "../harness/browser";
 import { DESKTOP, PHONE, type Tab } from "../harness/tab";
 import { berlin, startHub } from "../site/hub";
+import { download } from "./client-files";
 
 const SCREENS = [
   "",
@@ -13,6 +14,7 @@ const SCREENS = [
   "volumes",
   "resources",
   "resources/images",
+  "kubernetes",
   "activity",
   "activity/alerts",
   "access",
@@ -56,6 +58,15 @@ export const insideSites: Scenario[] = [
       await tab.page.keyboard.type("echo $((6 * 7))th\n");
       await tab.sees("42th");
       await tab.check("site-shell", [PHONE]);
+    },
+  },
+  {
+    name: "fleet: the downloads of a site reach it through its hub",
+    async run(tab) {
+      await startHub();
+      await enter(tab, "berlin-7", "access/tokens");
+      for (const noun of ["kubeconfig", "Docker context"])
+        assert.match((await download(tab, noun)).output, /pos.till/);
     },
   },
   ...(["admin", "viewer"] as const).map((role) => ({

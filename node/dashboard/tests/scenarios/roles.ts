@@ -5,6 +5,7 @@ import { type Scenario, tokenOf } from "../harness/browser";
 import { local } from "../harness/cluster";
 import { IS_FULL } from "../harness/system";
 import { DESKTOP, PHONE, type Tab } from "../harness/tab";
+import { RECEIVER } from "../site/receiver";
 import { CONFIDENTIAL, ERROR_LINE, type Role } from "../site/site";
 import { SCREENS, VIEWS } from "../site/views";
 
@@ -15,7 +16,7 @@ const OWN = ["newsletter.1"];
 const EVERYTHING = [...VALUES, ...FOREIGN, ...OWN];
 const READABLE = [...FOREIGN.filter((it) => !it.startsWith("user:")), ...OWN];
 const ACTIONS = ["Scale", "Shell", "Edit spec", "Drain"];
-const CORE_VIEWS = ["overview", "volumes", "events", "service-spec", "configs"];
+const CORE_VIEWS = ["overview", "volumes", "events", "service-spec", "configs", "kubernetes-object"];
 
 const EXPECTED: Record<Role, { gets: string[]; never: string[]; actions: string[] }> = {
   admin: { gets: EVERYTHING, never: [], actions: ACTIONS },
@@ -87,6 +88,26 @@ function scenarioOf(role: Role): Scenario {
 
 export const roles: Scenario[] = [
   ...(Object.keys(EXPECTED) as Role[]).map(scenarioOf),
+  {
+    name: "the owner of a tenant has its own audit log and channels",
+    role: "nobody",
+    async run(tab) {
+      const token = await local.run("swarm access-token create --for user:chief");
+      await local.run("swarm grant add owner --to user:chief -n marketing");
+      await tab.open("access/audit");
+      await tab.signIn(token);
+      await tab.sees("entries of the tenant marketing");
+      await tab.sees("newsletter");
+      await tab.check("tenant-audit");
+      await tab.open("activity/channels");
+      await tab.sees("This tenant has no channel");
+      await tab.check("tenant-channels");
+      await tab.click("Add channel");
+      await tab.field("Name").fill("team");
+      await tab.field("URL").fill(`${RECEIVER}/team`);
+      await tab.sees("swarm -n marketing alert channel add team");
+    },
+  },
   {
     name: "a new grant takes effect in an open page",
     role: "nobody",

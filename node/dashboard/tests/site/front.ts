@@ -67,7 +67,10 @@ async function serve(url: string, listener: RequestListener) {
   return server;
 }
 
-export async function startFront(): Promise<void> {
+let started: Promise<void> | undefined;
+export const startFront = () => (started ??= start());
+
+async function start(): Promise<void> {
   await shell(
     "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=front -addext subjectAltName=IP:$1 -keyout $2 -out $3",
     local.address,

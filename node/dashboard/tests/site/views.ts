@@ -17,6 +17,7 @@ export const SCREENS: View[] = [
   ["events", "activity/events", "shop_payments"],
   ["users", "access/users", "user:on-call"],
   ["deploy", "deploy", "Show plan"],
+  ["kubernetes", "kubernetes?kind=deployments.apps", "wiki"],
 ];
 
 export const VIEWS: View[] = [
@@ -39,6 +40,9 @@ export const VIEWS: View[] = [
   ["configs", "resources/configs", "shop_nginx"],
   ["secrets", "resources/secrets", "db-password"],
   ["images", "resources/images", "postgres:17"],
+  ["kubernetes-pods", "kubernetes?kind=pods", "Running"],
+  ["kubernetes-object", "kubernetes/deployments.apps/intranet/wiki", "SEARCH_KEY"],
+  ["kubernetes-secret", "kubernetes/secrets/intranet/wiki-session", "key: (hidden)"],
   ["alerts", "activity/alerts", "shop_payments"],
   ["silences", "activity/silences", "The GPU arrives on Monday"],
   ["channels", "activity/channels", "phone"],

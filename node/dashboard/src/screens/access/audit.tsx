@@ -9,6 +9,7 @@ import { actorName } from "../../model/events";
 import { NamespaceTag } from "../../model/links";
 import { useQuery } from "../../state/query";
 import { namespace, param } from "../../state/route";
+import { tenantFor } from "../../state/session";
 import { Segments } from "../../ui/controls";
 import { Facts } from "../../ui/layout";
 import { List } from "../../ui/list";
@@ -41,7 +42,8 @@ function show(entry: Api["AuditEntry"]) {
 
 export function Audit() {
   const range = RANGES.get(param("range")) ?? DAY;
-  const filters = { denied: param("show") === "denied", namespace: namespace.value };
+  const tenant = tenantFor("audit");
+  const filters = { denied: param("show") === "denied", namespace: tenant ?? namespace.value };
   const load = () =>
     get<Api["AuditAnswer"]>("audit", {
       query: { ...filters, since: new Date(nodeTime() - range).toISOString() },
@@ -50,6 +52,7 @@ export function Audit() {
   const rows = query.data?.Entries.map((entry, index) => ({ ...entry, entry, key: String(index) })).reverse();
   return (
     <>
+      {tenant && <p class="label muted">These are the entries of the tenant {tenant}.</p>}
       <Warnings warnings={query.data?.Warnings.map(capital)} />
       <List
         label="Audit entries"

@@ -2,10 +2,12 @@
 import { ScrollText, Send } from "lucide-preact";
 import { get } from "../../api/client";
 import type { Channel, Sink } from "../../api/types";
-import { addChannel, removeChannel, testChannel } from "../../changes/alerts";
+import { addChannel, channelsOf, removeChannel, testChannel } from "../../changes/alerts";
+import { swarmIn } from "../../lib/command";
 import { duration, number, some, sum } from "../../lib/format";
 import { isPhone } from "../../state/browser";
 import { onTypes, useQuery } from "../../state/query";
+import { tenantFor } from "../../state/session";
 import { ActionButton } from "../../ui/actions";
 import { List } from "../../ui/list";
 import { Empty } from "../../ui/states";
@@ -15,21 +17,39 @@ import { Name, None, Note, Time } from "../../ui/text";
 const REFRESH = { ...onTypes("cluster"), everyMs: 5000 };
 const FAILING: State = { tone: "bad", word: "Failing" };
 const WORKING: State = { tone: "good", word: "Delivering" };
-const UNUSED: State = { tone: "idle", word: "Nothing sent" };
+const idle = (word: string): State => ({ tone: "idle", word });
+
+/** The node records failures, but neither a test nor a heartbeat that has arrived. */
+const isBeating = (it: Channel) => it.Kind === "heartbeat" && !it.Error;
+const stateOf = (it: Channel) =>
+  it.Error
+    ? FAILING
+    : isBeating(it) || it.DeliveredAt
+      ? WORKING
+      : idle(it.Waiting ? "Sending" : "No alert yet");
 
 export function Channels() {
+  const tenant = tenantFor("alertchannels");
+  const load = () => get<Channel[]>("alerts/channels", channelsOf(tenant));
   return (
     <List
       label="Channels"
-      query={useQuery("channels", () => get<Channel[]>("alerts/channels"), REFRESH)}
+      query={useQuery(`channels ${tenant ?? ""}`, load, REFRESH)}
       rowKey={(it) => it.Name}
       text={(it) => [it.Name, it.Kind, it.Host].join(" ")}
-      tools={<ActionButton action={addChannel()} primary />}
+      tools={
+        <>
+          {tenant && <span class="label muted">Channels of the tenant {tenant}</span>}
+          <ActionButton action={addChannel()} primary />
+        </>
+      }
       empty={
         <Empty
           icon={Send}
-          text="Alerts reach nobody until you add a channel."
-          command="swarm alert channel add phone ntfy https://ntfy.example/site7"
+          text={
+            tenant ? "This tenant has no channel of its own." : "Alerts reach nobody until you add a channel."
+          }
+          command={swarmIn(tenant, "alert", "channel", "add", "phone", "ntfy", "https://ntfy.example/site7")}
         />
       }
       columns={[
@@ -46,19 +66,23 @@ export function Channels() {
           title: "State",
           width: 130,
           compact: "below",
-          cell: (it) => <Status {...(it.Error ? FAILING : it.DeliveredAt ? WORKING : UNUSED)} />,
+          cell: (it) => <Status {...stateOf(it)} />,
         },
         { title: "Host", cell: (it) => <Note text={it.Host} /> },
         { title: "Last error", compact: "below", cell: (it) => <Note text={it.Error} /> },
         { title: "Waiting", width: 72, numeric: true, wideOnly: true, cell: (it) => it.Waiting || <None /> },
-        { title: "Last delivery", width: 124, cell: (it) => <Time at={it.DeliveredAt} /> },
+        {
+          title: "Last delivery",
+          width: 124,
+          cell: (it) => (isBeating(it) ? <Note text="Every minute" /> : <Time at={it.DeliveredAt} />),
+        },
       ]}
       actions={{
         count: isPhone.value ? 2 : 4,
         cell: (it) => (
           <>
-            <ActionButton action={testChannel(it)} iconFor={isPhone.value ? it.Name : undefined} />
-            <ActionButton action={removeChannel(it)} iconFor={it.Name} />
+            <ActionButton action={testChannel(it, tenant)} iconFor={isPhone.value ? it.Name : undefined} />
+            <ActionButton action={removeChannel(it, tenant)} iconFor={it.Name} />
           </>
         ),
       }}
@@ -74,7 +98,7 @@ function summarize(sink: Sink) {
   return {
     ...sink,
     shipped,
-    state: failing ? FAILING : shipped > 0 ? WORKING : UNUSED,
+    state: failing ? FAILING : shipped > 0 ? WORKING : idle(silent ? "Unknown" : "Nothing sent"),
     note: failing?.LastError ?? (silent && `No answer from ${silent}`),
     lost: sum(statuses.map((it) => it.LostLines ?? 0)),
     lag: Math.max(0, ...statuses.map((it) => it.LagMs ?? 0)),

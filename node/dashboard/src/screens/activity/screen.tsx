@@ -4,7 +4,7 @@ import { describe, isNotable, isOfSelection } from "../../model/events";
 import { events, urgentProblems } from "../../state/cluster";
 import { refresh } from "../../state/live";
 import { param, route } from "../../state/route";
-import { can } from "../../state/session";
+import { can, tenantFor } from "../../state/session";
 import { Segments } from "../../ui/controls";
 import { Header, Tabs } from "../../ui/layout";
 import { List } from "../../ui/list";
@@ -88,7 +88,10 @@ export function ActivityScreen() {
           { id: "events", view: <Events /> },
           can("list alerts", "*") && { id: "alerts", count: urgentProblems.value.length, view: <Alerts /> },
           can("list alerts", "*") && { id: "silences", view: <Silences /> },
-          can("list alertchannels") && { id: "channels", view: <Channels /> },
+          (can("list alertchannels") || !!tenantFor("alertchannels")) && {
+            id: "channels",
+            view: <Channels />,
+          },
           can("list logsinks") && { id: "sinks", title: "Log sinks", view: <Sinks /> },
         ]}
       />

@@ -155,10 +155,15 @@ function Page({ volume }: { volume: Volume }) {
         {hasDetails && rights.value?.Admin && volume.Status?.Backup && <Schedule volume={volume} />}
       </div>
       {hasDetails && <Copies volume={volume} />}
-      <Section title="Export and import">
-        <Command text={volumeCommand(volume, "export", name, "-o", `${name}.tar`)} />
-        <Command text={volumeCommand(volume, "import", name, `${name}.tar`)} />
-      </Section>
+      {isManaged(volume) && can("create persistentvolumeclaims/data", namespaceOf(volume)) && (
+        <Section title="Export and import">
+          <p class="muted">
+            The import creates a second volume. To bring back a backup or snapshot, restore it.
+          </p>
+          <Command text={volumeCommand(volume, "export", name, "-o", `${name}.tar`)} />
+          <Command text={volumeCommand(volume, "import", `${name.slice(0, 50)}-copy`, `${name}.tar`)} />
+        </Section>
+      )}
     </>
   );
 }
