@@ -70,7 +70,12 @@ impl Features {
             proxying: Arc::new(Proxying { below: worker.clone(), proxy: Default::default() }),
             access: Arc::new(TaskAccess { below: worker.clone(), entrances: Default::default() }),
             streams: Arc::new(Streams { below: worker.clone(), topics: Default::default() }),
-            alerts: Arc::new(Alerts { below: metrics.clone(), problem_source, sandbox }),
+            alerts: Arc::new(Alerts {
+                below: metrics.clone(),
+                problem_source,
+                sandbox,
+                test_turns: Default::default(),
+            }),
             encryption: Arc::new(Encryption { below: worker.clone(), converter }),
             recovery: Arc::new(Recovery {
                 below: core.clone(),

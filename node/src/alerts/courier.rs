@@ -2,7 +2,7 @@
 //!
 //! A message counts as delivered only after its receiver has accepted it, so a new leader sends it again.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -11,6 +11,7 @@ use swarm_alerts::{Policy, one_line};
 use swarm_model::alert::{Alert, AlertChannel, AlertEdit, AlertMessage, AlertRule, ChannelKind};
 use swarm_model::backoff::Backoff;
 use swarm_model::id::ObjectId;
+use swarm_model::namespace::Namespace;
 use swarm_model::ordering::OrderBy as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -27,20 +28,38 @@ const KEPT: Duration = Duration::from_secs(24 * 3600);
 const HEARTBEAT: Duration = Duration::from_secs(60);
 /// The first and the longest pause after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The loops of one tenant. That of a removed channel counts until its attempt and its pause are over.
+const TENANT_LOOPS_MAX: usize = 8;
+
+/// The channels that have a loop, with their tenants.
+#[derive(Default)]
+struct Served(BTreeMap<ObjectId, Option<Namespace>>);
+
+impl Served {
+    /// Whether the channel gets a new loop now.
+    fn begin(&mut self, id: ObjectId, tenant: Option<&Namespace>) -> bool {
+        let loops = || self.0.values().filter(|it| it.as_ref() == tenant).count();
+        let begins = !self.0.contains_key(&id) && (tenant.is_none() || loops() < TENANT_LOOPS_MAX);
+        if begins {
+            self.0.insert(id, tenant.cloned());
+        }
+        begins
+    }
+}
 
 /// Delivers the messages about the quorum, and those of the table while this node leads.
 pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>) {
     let mut views = alerts.consensus.cluster_views();
-    let (mut known, mut loops) = (BTreeSet::new(), FuturesUnordered::new());
+    let (mut known, mut loops) = (Served::default(), FuturesUnordered::new());
     loop {
         let table = views.newest().alerts.clone();
         for channel in &table.channels {
-            if known.insert(channel.id) {
+            if known.begin(channel.id, channel.tenant()) {
                 loops.push(serve(alerts, channel.id, notice));
             }
         }
         tokio::select! {
-            Some(id) = loops.next() => { known.remove(&id); }
+            Some(id) = loops.next() => { known.0.remove(&id); }
             changed = views.changed() => if changed.is_err() { return },
         }
     }
@@ -175,4 +194,20 @@ async fn beat(alerts: &Alerts, channel: &AlertChannel) -> bool {
 async fn record(core: &Core, channel: &AlertChannel, done: u64, error: String) -> bool {
     let is_known = done <= channel.done && error.is_empty() == channel.error.is_empty();
     is_known || table::decide(core, AlertEdit::Delivery { channel: channel.id, done, error }).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_that_replaces_its_channels_gets_no_further_loops() {
+        let [shop, blog] = ["shop", "blog"].map(|it| it.parse::<Namespace>().unwrap());
+        let (mut served, id) = (Served::default(), ObjectId::from_raw);
+        assert_eq!((0..100).filter(|it| served.begin(id(*it), Some(&shop))).count(), 8);
+        assert!(served.begin(id(100), Some(&blog)) && !served.begin(id(100), Some(&blog)));
+        assert!((101..133).all(|it| served.begin(id(it), None)));
+        served.0.remove(&id(0));
+        assert!(served.begin(id(99), Some(&shop)));
+    }
 }

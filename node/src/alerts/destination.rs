@@ -111,11 +111,12 @@ async fn deliver(
         let data = addresses.data(&letter)?;
         return session.send(&addresses, (served, deferred), &data, patience).await;
     }
+    // The body of the answer is not read. It may repeat the secret path.
+    let limits = (DEADLINE, 0);
     let answer = match post(channel.kind, &letter) {
-        Some(post) => web.post(&to.url, &post.headers, post.body.into(), DEADLINE).await?,
-        None => web.get(&to.url, &[], DEADLINE).await?,
+        Some(post) => web.send("POST", &to.url, &post.headers, post.body.into(), limits).await?,
+        None => web.send("GET", &to.url, &[], Vec::new().into(), limits).await?,
     };
-    // The body of the answer may repeat the secret path.
     let why = format!("the server answered with status {}", answer.status);
     match answer.status {
         200..300 => Ok(()),

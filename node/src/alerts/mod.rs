@@ -12,6 +12,7 @@ pub(crate) mod requests;
 mod smtp;
 mod storage;
 mod table;
+mod test_turns;
 mod trial;
 mod watch;
 

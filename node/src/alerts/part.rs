@@ -10,5 +10,7 @@ part! {
         problem_source: swarm_gate::alerts::source::ProblemSource,
         /// The addresses that the channels of tenants must not reach.
         sandbox: crate::network::sandbox::Sandbox,
+        /// Paces the test messages of tenants.
+        test_turns: super::test_turns::TestTurns,
     }
 }

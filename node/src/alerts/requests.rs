@@ -2,6 +2,7 @@
 
 use swarm_alerts::one_line;
 use swarm_model::alert::{AlertChannel, AlertEdit};
+use tokio::time::{Instant, sleep_until};
 
 use super::part::Alerts;
 use super::recipients::Recipients;
@@ -12,6 +13,9 @@ use crate::core::Core;
 pub(crate) async fn test(alerts: &Alerts, channel: AlertChannel) -> Result<(), String> {
     if alerts.keys.keys().is_none() {
         return Err("only managers send alerts: run the command on one of them".into());
+    }
+    if let Some(tenant) = channel.tenant() {
+        sleep_until(alerts.test_turns.next(tenant, Instant::now())?).await;
     }
     let message = destination::test_message(alerts);
     let sent = destination::send(alerts, &channel, &message, &mut Recipients::default()).await;

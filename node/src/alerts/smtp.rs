@@ -46,7 +46,7 @@ async fn token(web: &Web, url: &str, client: &str, secret: &str) -> Result<Strin
         "grant_type=client_credentials&client_id={client}&client_secret={secret}&scope={scope}"
     );
     let headers = [("content-type".to_owned(), "application/x-www-form-urlencoded".to_owned())];
-    let answer = web.post(url, &headers, form.into(), DEADLINE).await;
+    let answer = web.send("POST", url, &headers, form.into(), (DEADLINE, 64 << 10)).await;
     let answer = answer.map_err(|why| format!("cannot get a token: {why}"))?;
     let Answer { access_token, error } = serde_json::from_slice(&answer.body).unwrap_or_default();
     access_token.ok_or_else(|| {

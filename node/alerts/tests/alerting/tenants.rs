@@ -78,3 +78,18 @@ fn an_effect_that_outlasts_its_cause_reaches_the_cluster() {
     site.run(1800);
     assert!(told(&site.view().alerts, None).contains(&"web".to_owned()), "{:?}", site.told());
 }
+
+#[test]
+fn a_noisy_tenant_delays_only_its_own_alerts() {
+    let mut site = with_tenants();
+    for number in 0..10 {
+        create(&mut site, "shop", &format!("s{number}"), "bad");
+        site.run(200);
+    }
+    create(&mut site, "shop", "late", "bad");
+    site.run(200);
+    assert!(!told(&site.view().alerts, Some("shop")).contains(&"late".to_owned()));
+    create(&mut site, "blog", "web", "bad");
+    site.run(200);
+    assert_eq!(told(&site.view().alerts, Some("blog")), ["web"]);
+}

@@ -68,9 +68,13 @@ pub(crate) async fn add_channel(
 fn owner(api: &Api, namespace: Namespace) -> ChannelOwner {
     let present = BTreeSet::from_iter(api.backend.problems().iter().map(|it| it.problem.key()));
     let table = api.backend.alert_table();
-    let over = table.open.iter().filter(|(key, alert)| {
-        alert.problem.namespace.as_ref() == Some(&namespace) && !present.contains(key)
-    });
+    let own = || table.open.iter().filter(|it| it.1.problem.namespace.as_ref() == Some(&namespace));
+    // A service that has a problem now is this tenant's, and so is each alert that began after the service's.
+    let certain =
+        own().filter(|(key, it)| present.contains(key) && it.problem.target.service().is_some());
+    let first = certain.map(|(_, it)| it.since).min();
+    let over =
+        own().filter(|(key, it)| !present.contains(key) && first.is_none_or(|at| it.since < at));
     let since = over.map(|(_, alert)| alert.since.after(Duration::from_millis(1))).max();
     ChannelOwner { namespace, since: since.unwrap_or_default() }
 }
