@@ -15,7 +15,7 @@ use swarm_runtime::standalone_options::MAC_ADDRESS;
 
 use super::request::{Chosen, Endpoint, Request};
 use super::sharing::{self, is_mounted};
-use super::{ignored, links, one_off, port_ranges, reworded, static_addresses, template};
+use super::{ignored, links, one_off_name, port_ranges, reworded, static_addresses, template};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
@@ -76,7 +76,8 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     }
     links.extend_from_slice(&request.host_config.links);
     let (node, given_name) = (&call.node, call.query.text("name"));
-    let name = given_name.map(|it| name(&one_off::fitting_name(it, &mut request))).transpose()?;
+    let name =
+        given_name.map(|it| name(&one_off_name::fitting_name(it, &mut request))).transpose()?;
     let image = images::find(node, &request.image).await?;
     check_platform(call.query.text("platform"), &image.image.platforms, &request.image)?;
     let (mut task_template, mut options) = template::from_request(&request, &image, &mut warnings)?;

@@ -17,6 +17,7 @@ mod links;
 pub(crate) mod list;
 mod membership;
 pub(crate) mod one_off;
+mod one_off_name;
 mod options;
 mod port_ranges;
 mod request;

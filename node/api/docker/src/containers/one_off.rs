@@ -1,44 +1,18 @@
-//! The containers of `docker compose run`: shortens their names, and removes a network whose only users they are.
+//! Removes a network whose only users are the stopped containers of `docker compose run`.
 //!
 //! `docker compose down` leaves these containers behind, and expects that they do not block the removal of the
 //! project's networks. Other stopped containers do block it, because they would later start without their network.
 
 use swarm_model::id::ObjectId;
-use swarm_model::name::NAME_MAX;
 use swarm_native::types::ContainerEntry;
 
-use super::request::Request;
+use super::one_off_name::ONE_OFF;
 use super::update;
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
 use crate::reply::Reply;
 use crate::{networks, retry};
-
-/// The label that Compose sets to `True` on the containers of `docker compose run`.
-const ONE_OFF: &str = "com.docker.compose.oneoff";
-
-/// The length of `-run-` and the random digits, which end a name that Compose has generated.
-const SUFFIX: usize = 17;
-
-/// The name for the new container `given`. A generated name that is too long loses the end of its service's name,
-/// also in the aliases of `request`. Compose refers to the container only by its id.
-pub(super) fn fitting_name(given: &str, request: &mut Request) -> String {
-    let is_one_off = request.labels.get(ONE_OFF).is_some_and(|value| value == "True");
-    if !is_one_off || given.len() <= NAME_MAX || !given.is_ascii() {
-        return given.to_owned();
-    }
-    let suffix = &given[given.len() - SUFFIX..];
-    if &suffix[1..4] != "run" {
-        return given.to_owned();
-    }
-    let short = format!("{}{suffix}", &given[..NAME_MAX - SUFFIX]);
-    let endpoints = request.networking_config.endpoints_config.values_mut();
-    for alias in endpoints.flat_map(|it| &mut it.aliases).filter(|it| *it == given) {
-        alias.clone_from(&short);
-    }
-    short
-}
 
 /// Whether `entry` is a stopped container of `docker compose run`.
 pub(super) fn is_leftover(entry: &ContainerEntry) -> bool {
