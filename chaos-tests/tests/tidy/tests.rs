@@ -98,8 +98,14 @@ fn a_change_selects_its_crate_its_tests_and_its_long_steps() {
         assert!(done.status.success(), "{done:?}");
         assert_eq!(String::from_utf8_lossy(&done.stdout), expect, "{path}");
     };
-    check("node/alerts/src/lib.rs", "crate node/alerts\nmodule alerts\nstep alerts\n");
-    check("node/src/alerts/quorum.rs", "crate node\nmodule alerts\nstep alerts\n");
+    check(
+        "node/alerts/src/lib.rs",
+        "crate node/alerts\nmodule alerts\nmodule machine_alerts\nstep alerts\n",
+    );
+    check(
+        "node/src/alerts/quorum.rs",
+        "crate node\nmodule alerts\nmodule machine_alerts\nstep alerts\n",
+    );
     check(
         &format!("{REAL}/edge/backups/rig.rs"),
         "crate chaos-tests\nmodule edge::backups\nstep edge\n",
