@@ -48,7 +48,7 @@ async fn a_missing_program_an_unreachable_channel_and_a_mistyped_namespace_are_n
         swarm -n shop service create --name web --update-monitor 100ms --runtime process -- {} 9999
         swarm -n shop volume ls; test -z \"$(swarm -n sohp volume ls -q)\"
         for it in service stack volume secret; do
-            (swarm -n sohp $it ls 2>&1 || echo $?) | tr -d '\\n' | grep 'namespace sohp not found.*3$'
+            swarm -n sohp $it ls; swarm -n sohp $it ls 2>&1 >/dev/null | grep 'namespace sohp not found'
         done",
         closed.local_addr()?,
         program.display()

@@ -10,7 +10,7 @@ use swarm_native::types::{NamespaceEntry, ServiceEntry, TaskEntry};
 
 use super::query::stale_query;
 use crate::client::Client;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 use crate::output::warning;
 
@@ -83,11 +83,11 @@ impl Scope {
         Ok(tasks.into_iter().filter_map(pair).collect())
     }
 
-    /// Like [`Self::show`], but a list of a namespace that does not exist is an error. A namespace ends with its
-    /// last object, so the output for scripts only gets a warning.
+    /// Like [`Self::show`], but warns if the namespace does not exist. That is no error, because a namespace ends
+    /// with its last object.
     ///
     /// # Errors
-    /// [`Exit::NotFound`], or those of [`list::show`].
+    /// Those of [`list::show`].
     pub(crate) async fn list<R: Row>(
         self,
         client: &Client,
@@ -98,11 +98,7 @@ impl Scope {
         if rows.len() == 0
             && let Some(name) = unknown_namespace(client).await
         {
-            let message = format!("namespace {name} not found: see `swarm namespace ls`");
-            if options.is_for_people() {
-                return Err(Failure::new(Exit::NotFound, message));
-            }
-            warning(&message);
+            warning(&format!("namespace {name} not found: see `swarm namespace ls`"));
         }
         self.show(rows, columns, options)
     }
