@@ -194,8 +194,9 @@ async fn a_tenant_sees_and_changes_only_its_own(cluster: &Cluster) -> Result<()>
         ("silence --all", "may not"),
         ("rule set restarts --off", "may not"),
         ("settings --log-lines off", "may not"),
-        ("channel ls", "may not"),
-        ("channel test ntfy", "may not"),
+        ("channel ls -n default", "may not"),
+        ("channel test ntfy -n default", "may not"),
+        ("channel test ntfy", "not found"),
     ] {
         refused(cluster, &format!("{alert} {line}"), word).await?;
     }

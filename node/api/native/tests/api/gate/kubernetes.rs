@@ -159,8 +159,8 @@ async fn aliases_have_one_budget_for_all_files_of_a_request() {
         "x".repeat(20_000),
         "*a,".repeat(1000)
     );
-    let files = vec![json!({"Name": "a.yaml", "Text": text}); 5];
-    User::root().refused(APPLY, &json!({"Files": files}), "more than 64 MiB").await;
+    let files = vec![json!({"Name": "a.yaml", "Text": text}); 6];
+    User::root().refused(APPLY, &json!({"Files": files}), "limit of 96 MiB").await;
 }
 
 #[tokio::test(start_paused = true)]
