@@ -378,8 +378,8 @@ impl Judge<'_> {
         let service = match edit {
             Amend::Node { .. } if self.rights.writes_in(None) => return Ok(()),
             Amend::Node { .. } => return self.cluster(UPDATE, NODES),
-            // It has an effect only after an edit of the same job, which is judged by itself.
-            Amend::SettleRun { .. } => None,
+            // It has an effect only with an edit of the same service, which is judged by itself.
+            Amend::SettleRun { .. } | Amend::ReleasePorts { .. } => None,
             Amend::DismissRun { service, .. } => Some(*service),
             Amend::Task { id, amendment, .. } => {
                 let task = self.view.tasks.get(id);

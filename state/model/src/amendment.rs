@@ -134,4 +134,9 @@ pub enum Amend {
         /// The job.
         service: ServiceId,
     },
+    /// Lets the following edits take the ports of a service. One of them must update that service.
+    ReleasePorts {
+        /// The service.
+        service: ServiceId,
+    },
 }

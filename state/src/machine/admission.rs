@@ -100,7 +100,10 @@ fn of_edit(view: &View, edit: &Edit) -> [Option<Namespace>; 2] {
             Amend::Task { id, .. } => {
                 [view.tasks.get(id).and_then(|it| of_service(view, &it.service)), None]
             }
-            Amend::Node { .. } | Amend::DismissRun { .. } | Amend::SettleRun { .. } => [None, None],
+            Amend::Node { .. }
+            | Amend::DismissRun { .. }
+            | Amend::SettleRun { .. }
+            | Amend::ReleasePorts { .. } => [None, None],
         },
         Edit::RemoveObject { .. }
         | Edit::RemoveService { .. }

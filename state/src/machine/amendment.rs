@@ -39,6 +39,7 @@ impl Change<'_> {
             }
             Amend::DismissRun { service, run } => self.dismiss_run(*service, *run),
             Amend::SettleRun { service } => self.settle_run(*service),
+            Amend::ReleasePorts { service } => self.releasing.push(*service),
         }
         Ok(Done::Nothing)
     }

@@ -19,7 +19,9 @@ impl Change<'_> {
         check(edits)?;
         let (view, events) = (self.view.clone(), self.events.len());
         let refused = edits.iter().find_map(|edit| self.edit(edit).err());
-        match refused {
+        let is_unfinished = !std::mem::take(&mut self.releasing).is_empty();
+        let unfinished = || invalid("a service releases its ports without an update".to_owned());
+        match refused.or_else(|| is_unfinished.then(unfinished)) {
             None => {
                 let renewed = edits.iter().filter_map(|edit| match edit {
                     Edit::UpdateObject { id, .. } => Some(*id),
@@ -70,9 +72,11 @@ impl Change<'_> {
             Edit::CreateService { id, spec } => {
                 self.create_service(*id, spec).map_err(|refused| of(&spec.name, refused))
             }
-            Edit::UpdateService { id, version, spec } => self
-                .update_service(*id, Some(*version), spec, true)
-                .map_err(|refused| of(&spec.name, refused)),
+            Edit::UpdateService { id, version, spec } => {
+                self.releasing.retain(|it| it != id);
+                self.update_service(*id, Some(*version), spec, true)
+                    .map_err(|refused| of(&spec.name, refused))
+            }
             Edit::RemoveService { id, version } => {
                 self.service_at(*id, Some(*version))?;
                 self.remove_service(*id)
@@ -96,19 +100,20 @@ impl Change<'_> {
 /// Checks the number of changes. Also checks that no object is changed twice, because one command can give an
 /// object only one new version.
 fn check(edits: &[Edit]) -> Result<(), Rejection> {
-    let invalid = |reason: String| {
-        let error = SpecError::new("Edits", reason);
-        Err(Rejection::Invalid { kind: Kind::Cluster, error })
-    };
     let count = edits.iter().filter(|it| !matches!(it, Edit::Require { .. })).count();
     if count > EDITS_MAX {
-        return invalid(format!("{count} changes are more than the {EDITS_MAX} allowed at once"));
+        let reason = format!("{count} changes are more than the {EDITS_MAX} allowed at once");
+        return Err(invalid(reason));
     }
     let mut subjects = BTreeSet::new();
     if !edits.iter().filter_map(Edit::subject).all(|it| subjects.insert(it)) {
-        return invalid("two changes are about the same object".to_owned());
+        return Err(invalid("two changes are about the same object".to_owned()));
     }
     Ok(())
+}
+
+fn invalid(reason: String) -> Rejection {
+    Rejection::Invalid { kind: Kind::Cluster, error: SpecError::new("Edits", reason) }
 }
 
 /// Prefixes the name of the invalid field with the object's name.

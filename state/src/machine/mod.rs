@@ -77,6 +77,8 @@ struct Change<'a> {
     now: Timestamp,
     actor: &'a Actor,
     events: Vec<Event>,
+    /// The services that have released their ports, and still wait for their update in this command.
+    releasing: Vec<swarm_model::id::ServiceId>,
 }
 
 impl Machine {
@@ -104,7 +106,8 @@ impl Machine {
             return (known, Vec::new());
         }
         let (now, actor, events) = (command.at, &command.actor, Vec::new());
-        let mut change = Change { view: &mut self.view, at, now, actor, events };
+        let mut change =
+            Change { view: &mut self.view, at, now, actor, events, releasing: Vec::new() };
         let outcome = if self.is_trial {
             change.guarded(term, command)
         } else {

@@ -41,8 +41,8 @@ impl Machine {
         if view.intent > Revision(0) {
             view.intent = at;
         }
-        let (actor, events) = (&Actor::default(), Vec::new());
-        Change { view: &mut view, at, now, actor, events }.recover(recovery)?;
+        let (actor, events, releasing) = (&Actor::default(), Vec::new(), Vec::new());
+        Change { view: &mut view, at, now, actor, events, releasing }.recover(recovery)?;
         self.view = view;
         Ok(())
     }

@@ -57,7 +57,8 @@ impl Change<'_> {
     ) -> Result<(), Rejection> {
         let numbers = ports.iter().filter(|it| !it.is_free()).map(|it| Feature::Port(it.published));
         let others = self.view.services_with_any(numbers);
-        for other in others.iter().filter(|it| Some(it.id) != own && !it.removing) {
+        let keeps_ports = |it: &Service| !it.removing && !self.releasing.contains(&it.id);
+        for other in others.iter().filter(|it| Some(it.id) != own && keeps_ports(it)) {
             let taken = &other.spec.task_template.ports;
             if let Some(port) = ports.iter().find(|port| taken.iter().any(|it| port.excludes(it))) {
                 let (port, service) = (port.host().to_string(), other.spec.name.to_string());

@@ -65,3 +65,33 @@ fn a_port_of_all_nodes_belongs_to_one_service_until_that_is_removed() {
     log.apply(Op::CreateService { id: second, spec: web("b", PublishMode::Ingress) })
         .expect("the port is free");
 }
+
+#[test]
+fn released_ports_change_hands_only_if_their_service_gives_them_up() {
+    use swarm_model::amendment::Amend;
+    use swarm_model::edit::Edit;
+
+    let mut log = Log::with_cluster();
+    let [a, b] = [1, 2].map(ServiceId::from_raw);
+    let on = |name, port| {
+        let mut spec = web(name, PublishMode::Ingress);
+        spec.task_template.ports[0].published = port;
+        spec
+    };
+    log.apply(Op::CreateService { id: a, spec: on("a", 80) }).expect("new");
+    log.apply(Op::CreateService { id: b, spec: on("b", 81) }).expect("new");
+    let view = log.machine.view().clone();
+    let update =
+        |id, spec| Edit::UpdateService { id, version: view.services[&id].meta.version, spec };
+    let (release, take) =
+        (Edit::Amend(Box::new(Amend::ReleasePorts { service: b })), update(a, on("a", 81)));
+    for (edits, is_accepted) in [
+        (vec![take.clone(), update(b, on("b", 80))], false),
+        (vec![release.clone(), take.clone()], false),
+        (vec![release.clone(), take.clone(), update(b, on("b", 81))], false),
+        (vec![release, take, update(b, on("b", 80))], true),
+    ] {
+        let outcome = log.apply(Op::EditAll { edits });
+        assert_eq!(outcome.is_ok(), is_accepted, "{outcome:?}");
+    }
+}
