@@ -38,7 +38,7 @@ pub(crate) fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&
 
 /// Moves each service behind the services that publish one of its ports now, so that a port is released before it
 /// is taken. A service also moves back if its change would close a dependency cycle with a service that was moved.
-/// The order stays the same otherwise. No order works for a swap of ports, so the cluster refuses it.
+/// The order stays the same otherwise. No order works for a swap of ports, which needs `Amend::ReleasePorts`.
 pub(crate) fn after_port_owners<'a>(
     view: &View,
     services: Vec<&'a ServiceSpec>,

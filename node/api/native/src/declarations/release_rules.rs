@@ -1,7 +1,7 @@
 //! What a release adds to a plain comparison of objects: it tests the configuration that it changes, repeats no
 //! one-time work, and hides no data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use swarm_access::Action;
@@ -12,6 +12,7 @@ use swarm_model::amendment::Amend;
 use swarm_model::anchor::StoreName;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
+use swarm_model::port::{HostPort, Port};
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
 use swarm_net::clock::RandomIds;
@@ -56,8 +57,36 @@ pub(super) fn decide(
     let mut op = records.op(view, &steps);
     if let Some(Op::EditAll { edits }) = &mut op {
         edits.extend(settled);
+        release_ports(api, view, edits);
     }
     Ok((steps, op))
+}
+
+/// Lets services swap ports: a service releases its ports just before the first edit that takes one of them.
+fn release_ports(api: &Api, view: &View, edits: &mut Vec<Edit>) {
+    let (mut takers, mut releases) = (BTreeMap::<HostPort, Vec<(usize, Port)>>::new(), Vec::new());
+    for (at, edit) in edits.iter().enumerate() {
+        let (Edit::CreateService { id, spec } | Edit::UpdateService { id, spec, .. }) = edit else {
+            continue;
+        };
+        let held = view.services.get(id).into_iter().flat_map(|it| &it.spec.task_template.ports);
+        let first_taker = held.filter_map(|port| {
+            takers.get(&port.host())?.iter().find(|(_, it)| it.excludes(port)).map(|it| it.0)
+        });
+        releases.extend(first_taker.min().map(|at| (at, *id)));
+        for port in &spec.task_template.ports {
+            takers.entry(port.host()).or_default().push((at, *port));
+        }
+    }
+
+    releases.sort_unstable();
+    for (at, service) in releases.into_iter().rev() {
+        let edit = Edit::Amend(Box::new(Amend::ReleasePorts { service }));
+        // With an older node, the cluster refuses the swap as a conflict.
+        if all_read(view, api.backend.node_id(), &edit) {
+            edits.insert(at, edit);
+        }
+    }
 }
 
 /// A service of 0.12 has a folder's files beside those of its image. It may need them, and must not restart.
