@@ -106,9 +106,6 @@ impl Dashboard {
                     "The link works once. From another machine, first run: ssh -L {port}:127.0.0.1:{port} {}",
                     info.hostname
                 ));
-                output::note(
-                    "Sign out before you end ssh, or the next program on that port gets your session.",
-                );
                 if role != Role::Manager {
                     output::note("This node is a worker, so its dashboard can only read.");
                 }

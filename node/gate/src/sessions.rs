@@ -20,11 +20,19 @@ const OWN_MAX: usize = 64;
 /// The lifetime of a session, unless its link states another.
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
-/// The port of a session. A token that has leaked from the end of an SSH tunnel is useless over the network.
+/// The way by which a session's requests arrive. Its token works on no other, so a token that leaks from the end
+/// of a closed SSH tunnel is useless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SessionPort {
     /// The dashboard's port.
     Loopback,
+    /// The dashboard's port, through one SSH connection.
+    Tunnel {
+        /// When the SSH server's process for that connection has started, in clock ticks since the boot.
+        started: u64,
+        /// The id of that process.
+        process: u32,
+    },
     /// The API's port.
     Tls,
 }

@@ -76,6 +76,41 @@ async fn every_node_serves_the_dashboard_with_the_rights_of_the_link() -> Result
     it.soon_says(&format!("{TOOLS}api /v1/summary?stale=true"), r#""Quorum":false"#).await
 }
 
+#[test(needs(SITE, CURL, PERL))]
+async fn a_session_works_only_through_the_ssh_connection_that_has_opened_it() -> Result<()> {
+    let it = Office::start(1).await?;
+    it.run(&format!("echo /run/netns/{} >net0; echo 0 >at", it.site.network("0"))).await?;
+    std::fs::write(it.cluster.scratch().join("sshd.pl"), SSH_SERVER)?;
+    let tunnel = |port| {
+        format!("nsenter --net=$(cat net0) perl sshd.pl {port} >/dev/null 2>&1 & echo $! >>pids")
+    };
+    it.run(&format!("root dashboard >link; {}; {}", tunnel(8001), tunnel(8002))).await?;
+    for port in [8001, 8002] {
+        it.soon_says(&format!("{TOOLS}web 127.0.0.1:{port}"), "=200").await?;
+    }
+    it.visit(&[
+        ("enter 0 $(sed s/7377/8001/ link); api /v1/rights", "=200"),
+        ("echo http://127.0.0.1:8002 >base; api /v1/rights", "=401"),
+        ("echo http://127.0.0.1:7377 >base; api /v1/rights", "=401"),
+        ("echo http://127.0.0.1:8001 >base; api /v1/rights", "=200"),
+        ("kill $(cat pids); enter 0 $(root dashboard); api /v1/rights", "=200"),
+    ])
+    .await
+}
+
+/// Stands in for the process of one SSH connection: forwards the port in its argument to the dashboard.
+const SSH_SERVER: &str = r#"use IO::Socket::INET; use IO::Select; alarm 300;
+my $l = IO::Socket::INET->new(LocalAddr => "127.0.0.1:$ARGV[0]", Listen => 9) or die $!;
+$0 = "sshd-session"; $SIG{PIPE} = "IGNORE";
+while (my $c = $l->accept) {
+    my $s = IO::Socket::INET->new("127.0.0.1:7377") or die $!;
+    while (my ($from) = IO::Select->new($c, $s)->can_read) {
+        sysread($from, my $bytes, 65536) or last;
+        print { $from == $c ? $s : $c } $bytes;
+    }
+}
+"#;
+
 const SIGN_IN: &[(&str, &str)] = &[
     ("root dashboard --off; echo 0 >at; ! web 127.0.0.1:7377", "=000"),
     ("root dashboard >link; enter 0 $(cat link); api /v1/rights", r#""Admin":true"#),

@@ -34,6 +34,7 @@ const CROWDED: &str =
 pub(super) struct Client {
     pub(super) port: Arc<Port>,
     pub(super) address: String,
+    pub(super) session_port: SessionPort,
     /// The public key of the client's certificate.
     pub(super) key: Option<Vec<u8>>,
     pub(super) seat: Seat,
@@ -166,7 +167,7 @@ impl Client {
         let has_sessions = dialect != Dialect::Docker && !matches!(self.port.users, Users::Tasks);
         let identify = || {
             if let Some(token) = token.filter(|_| has_sessions) {
-                return gate.enter(token, self.session_port());
+                return gate.enter(token, self.session_port);
             }
             let proof = token.map(Proof::Token).or(self.key.as_deref().map(Proof::Key));
             Ok((gate.clone(), gate.identify(proof.ok_or(Denial::Anonymous)?)?))
@@ -184,16 +185,8 @@ impl Client {
         }
     }
 
-    fn session_port(&self) -> SessionPort {
-        if matches!(self.port.users, Users::Dashboard) {
-            SessionPort::Loopback
-        } else {
-            SessionPort::Tls
-        }
-    }
-
     async fn redeem(&self, mut request: Request<Incoming>) -> Response {
-        request.extensions_mut().insert(self.session_port());
+        request.extensions_mut().insert(self.session_port);
         if request.body().size_hint().upper().is_none_or(|size| size > STRANGER_BODY_MAX) {
             let why = format!("this request needs a Content-Length of at most {STRANGER_BODY_MAX}");
             return ApiError::too_large(why).into_response();

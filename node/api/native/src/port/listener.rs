@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::pending;
+use swarm_gate::SessionPort;
 use swarm_net::port::{Accepted, Duplex, tune};
+use swarm_runtime::blocking::Blocking;
 use tokio::io::{AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::sync::watch;
@@ -16,7 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::client::Client;
 use super::limits::Seat;
-use super::settings::Port;
+use super::settings::{Port, Users};
+use super::ssh_tunnel;
 use crate::serving::connection::{self, ACCEPT_PAUSE};
 use crate::translator::Native;
 
@@ -37,11 +40,23 @@ pub(super) async fn serve(socket: TcpListener, port: Arc<Port>) {
         };
         if let Some(seat) = port.limits.admit(peer.ip(), Instant::now()) {
             tune(&stream);
-            let (own, peer) = (own_addresses(&port, &stream), peer.ip().to_canonical().to_string());
-            let served = supervise(port.clone(), Box::new(stream), own, peer, seat);
+            let (shared, own) = (port.clone(), own_addresses(&port, &stream));
+            let served = async move {
+                let way = session_port(&shared, &stream, peer).await;
+                let peer = (peer.ip().to_canonical().to_string(), way);
+                supervise(shared, Box::new(stream), own, peer, seat).await;
+            };
             port.served.native.spawn("connection to the port", served);
         }
     }
+}
+
+async fn session_port(port: &Port, stream: &TcpStream, peer: SocketAddr) -> SessionPort {
+    if !matches!(port.users, Users::Dashboard) {
+        return SessionPort::Tls;
+    }
+    let Ok(own) = stream.local_addr() else { return SessionPort::Loopback };
+    Blocking::Threads.run(move || ssh_tunnel::find(peer, own)).await
 }
 
 /// Serves one connection, with a certificate for the addresses `own`.
@@ -49,7 +64,7 @@ pub(super) async fn supervise(
     port: Arc<Port>,
     stream: Box<dyn Duplex>,
     own: Vec<IpAddr>,
-    peer: String,
+    (peer, session_port): (String, SessionPort),
     seat: Seat,
 ) {
     let ((user, users), evicted) = (watch::channel(None), seat.evicted.clone());
@@ -59,7 +74,8 @@ pub(super) async fn supervise(
         }
         let tls = port.tls.borrow().clone();
         let Accepted { stream, key } = tls.accept(stream, &own).boxed().await?;
-        let client = Client { port: port.clone(), address: peer.clone(), key, seat, user };
+        let client =
+            Client { port: port.clone(), address: peer.clone(), session_port, key, seat, user };
         let (outer, inner) = UnixStream::pair()?;
         let answer = |request| client.answer(request).boxed();
         let requests =

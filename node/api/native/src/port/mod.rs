@@ -12,6 +12,7 @@ mod limits;
 mod listener;
 pub(crate) mod managers;
 mod settings;
+mod ssh_tunnel;
 pub(crate) mod tasks;
 
 pub(crate) use listener::{HEAD_MAX, carry};

@@ -74,6 +74,7 @@ fn tunnel(port: &Arc<Port>, stream: DuplexStream, node: NodeId, from: Ipv4Addr) 
     let source = if from.is_loopback() { own[1] } else { from.into() };
     if let Some(seat) = port.limits.admit(source, Instant::now()) {
         let peer = format!("{from} on {}", node.short());
+        let peer = (peer, swarm_gate::SessionPort::Tls);
         let served = listener::supervise(port.clone(), Box::new(stream), own.into(), peer, seat);
         port.served.native.spawn("connection of a task", served);
     }
