@@ -63,7 +63,7 @@ pub use counts::{Counts, counts};
 pub use draft::CHANGES_MAX;
 pub use explain::{explain, explain_with};
 pub use lifecycle::ORPHAN_AFTER;
-pub use list_order::keep_order;
+pub use list_order::{keep_order, uses_task_address};
 pub use orchestrator::job::waits_for;
 pub use outlook::{Outlook, moves_if_rejected, outlook};
 pub use platforms::{Lacks, Platforms};

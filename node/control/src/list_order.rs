@@ -9,6 +9,7 @@ use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
+use swarm_model::template::written;
 use swarm_model::view::View;
 
 /// Gives each list of `spec` the order that it has in `before`, if the list has the same items and their order has
@@ -22,7 +23,8 @@ pub fn keep_order(view: &View, before: &ServiceSpec, spec: &mut ServiceSpec) {
     keep(&old.ports, &mut new.ports);
     keep(&old.listen_addresses, &mut new.listen_addresses);
     keep(&old.placement.constraints, &mut new.placement.constraints);
-    of_program(view, old.runtime.program(), new.runtime.program_mut());
+    let uses_first_network = uses_task_address(&new.runtime);
+    of_program(view, old.runtime.program(), new.runtime.program_mut(), uses_first_network);
     let (Some(old), RuntimeSpec::Container(new)) = (old.runtime.container(), &mut new.runtime)
     else {
         return;
@@ -46,7 +48,15 @@ pub fn keep_order(view: &View, before: &ServiceSpec, spec: &mut ServiceSpec) {
     }
 }
 
-fn of_program(view: &View, old: &Program, new: &mut Program) {
+/// Whether the command or a variable has `{{.Task.Address}}`, which is the address in the first network.
+pub fn uses_task_address(runtime: &RuntimeSpec) -> bool {
+    let (program, container) = (runtime.program(), runtime.container());
+    let entrypoint = container.and_then(|it| it.entrypoint.as_deref()).unwrap_or_default();
+    let mut texts = entrypoint.iter().chain(&program.command).chain(program.env.values());
+    texts.any(|text| written(text).contains("{{.Task.Address}}"))
+}
+
+fn of_program(view: &View, old: &Program, new: &mut Program, uses_first_network: bool) {
     keep(&old.groups, &mut new.groups);
     keep(&old.mounts, &mut new.mounts);
     keep(&old.configs, &mut new.configs);
@@ -56,7 +66,10 @@ fn of_program(view: &View, old: &Program, new: &mut Program) {
             keep(&old.aliases, &mut network.aliases);
         }
     }
-    if old.networks != new.networks && !has_ambiguous_name(view, &new.networks) {
+    if old.networks != new.networks
+        && !uses_first_network
+        && !has_ambiguous_name(view, &new.networks)
+    {
         keep(&old.networks, &mut new.networks);
     }
 }
@@ -136,6 +149,18 @@ mod tests {
         assert_ne!(after, before);
         keep_order(view, &before, &mut after);
         after == before
+    }
+
+    #[test]
+    fn the_order_of_networks_counts_for_a_program_that_gets_its_address() {
+        let [before, mut after] = [[1, 2], [2, 1]].map(|ids| {
+            let mut spec = spec("web", ids.map(|it| joined(it, &[])).into());
+            let address = swarm_model::template::stored("{{.Task.Address}}");
+            spec.task_template.runtime.program_mut().command.push(address);
+            spec
+        });
+        keep_order(&View::default(), &before, &mut after);
+        assert_eq!(after.task_template.runtime.program().networks[0].name, "net2");
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_gate::networks::has_closed_ports;
+use swarm_gate::networks::ipv6::port_rank;
 use swarm_model::endpoint::Balance;
 use swarm_model::id::NodeId;
 use swarm_model::ordering::IntoMap as _;
@@ -70,14 +71,10 @@ pub(crate) fn within(
         let owner = owners.get(&key(port));
         owner.map_or_else(|| !is_removed(view, task), |owner| owner.id == task.service)
     };
-    let with_ipv6 = |id: &_| swarm_gate::networks::ipv6::is_on(view, *id);
     for task in scope.tasks(view).into_iter().filter(|task| !task.ports().is_empty()) {
-        // TCP is forwarded to the task's address in its first network with IPv6. If no network has IPv6, the
-        // target is the address in the task's first network, which is the value of `{{.Task.Address}}`.
-        let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6(id));
-        // UDP is forwarded to the source address of the task's default route. The task replies from that address,
-        // so replies come from the same address that the request was sent to.
-        let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6(id), *id));
+        let [tcp, udp] = [Protocol::Tcp, Protocol::Udp].map(|protocol| {
+            addresses(view, task).min_by_key(|(id, _)| port_rank(view, *id, protocol))
+        });
         let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
         if has_closed_ports(view, &task.template) {

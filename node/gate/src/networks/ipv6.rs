@@ -6,6 +6,7 @@ use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS;
 use swarm_model::network::NetworkSpec;
 use swarm_model::object::Declaration as _;
+use swarm_model::port::Protocol;
 use swarm_model::view::View;
 use swarm_network::ipv6::{Ipv6, Ipv6Subnet, Prefix};
 
@@ -33,6 +34,13 @@ pub fn of(view: &View) -> Option<Ipv6> {
 pub fn is_on(view: &View, id: ObjectId) -> bool {
     view.cluster.is_some()
         && view.objects.get(&id).and_then(|it| NetworkSpec::of(&it.spec)).is_some_and(has_ipv6)
+}
+
+/// The order in which a task's networks are chosen as the target of its published ports. Networks with IPv6 come
+/// first. UDP then goes by id, like the source of the task's default route, from which a server replies. Among
+/// equals, the task's first network wins.
+pub fn port_rank(view: &View, network: ObjectId, protocol: Protocol) -> (bool, Option<ObjectId>) {
+    (!is_on(view, network), (protocol == Protocol::Udp).then_some(network))
 }
 
 /// The IPv6 subnet of an object; `None` unless it is a network with IPv6.

@@ -9,6 +9,7 @@ mod folders;
 mod name_clashes;
 mod obstacles;
 mod shell_words;
+mod task_address;
 
 use futures::future::{join, join_all};
 use swarm_access::webhooks::{Deed, bypassed};
@@ -113,6 +114,7 @@ async fn of_service(
     let is_new = before != Some(template);
     if is_new {
         warnings.extend(access::warnings(view, before, template));
+        warnings.extend(task_address::warning(view, template));
         warnings.extend(data::split_folders(view, spec));
         warnings.extend(data::split_volumes(view, spec));
         warnings.extend(data::passed_over(view, spec));
