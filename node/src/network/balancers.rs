@@ -48,10 +48,17 @@ pub(super) fn add(
             backends.filter(|it| view.backend_refusal(&spec.namespace, it.address).is_none());
         members.extend(backends.map(|it| of_backend(spec, it)));
         let address = view.addresses.get(&(network, Holder::Balancer(id))).copied();
-        let address = address.filter(|_address| spec.mode == EndpointMode::Vip);
+        // After a change to `dnsrr`, clients still have the virtual address. No earlier spec is stored, so the
+        // address of every changed balancer forwards. A Kubernetes Service cannot make this change.
+        let is_changed =
+            view.objects.get(&id).is_some_and(|it| it.meta.updated_at != it.meta.created_at);
+        let is_virtual = spec.mode == EndpointMode::Vip;
+        let forwarding =
+            address.filter(|_| is_virtual || is_changed && spec.owner.resource.is_none());
+        let address = address.filter(|_address| is_virtual);
         let is_near = |it: &Member| !spec.local_only || it.task.is_none_or(|(_, node)| node == own);
         let forwards = (0..spec.ports.len()).map(|at| forward(spec, at, &members, &is_near));
-        topology.forwards.extend(address.map(|address| (address, forwards.collect())));
+        topology.forwards.extend(forwarding.map(|address| (address, forwards.collect())));
         // The clients of a published port are not in the sandbox, so it leads only into the tenant's network.
         let limit = view.subnet(network).filter(|_| view.is_sandboxed(&spec.namespace));
         publish(topology, spec, &members, &|it| {

@@ -194,7 +194,11 @@ fn put_balancer(view: &mut View, app: u16, choices: &mut Choices) {
     });
     let (id, spec) =
         (ObjectId::from_raw(app.into()), ObjectSpec::Balancer(from_value(spec).unwrap()));
-    view.put_object(Object { id, meta: Meta::default(), spec });
+    let mut meta = Meta::default();
+    if view.objects.contains_key(&id) {
+        meta.updated_at = meta.created_at.after(std::time::Duration::from_secs(1));
+    }
+    view.put_object(Object { id, meta, spec });
     view.set_address(NETWORK, Holder::Balancer(id), Some(address(3, app)));
 }
 
@@ -313,6 +317,26 @@ proptest! {
             prop_assert_eq!(&plane, &Topology { closed, ..topology::of(&view, &meanings, NODE, &heard) });
         }
     }
+}
+
+#[test]
+fn the_virtual_address_of_a_balancer_forwards_after_a_change_to_dnsrr() {
+    let (mut view, id) = (cluster(1), ObjectId::from_raw(0));
+    let of = |view: &View| topology::of(view, &Default::default(), NODE, &[OTHER].into());
+    let forwards = of(&view).forwards;
+    assert!(!forwards[&address(3, 0)][0].targets.is_empty());
+
+    let mut changed = Object::clone(&view.objects[&id]);
+    let ObjectSpec::Balancer(spec) = &mut changed.spec else { panic!("not a balancer") };
+    spec.mode = swarm_model::endpoint::EndpointMode::Dnsrr;
+    view.put_object(changed.clone());
+    assert!(of(&view).forwards.is_empty(), "a new balancer has no clients of its address");
+    changed.meta.updated_at = changed.meta.created_at.after(std::time::Duration::from_secs(1));
+    view.put_object(changed);
+    let after = of(&view);
+    assert_eq!(after.forwards, forwards);
+    let mut names = after.networks[&NETWORK].services.values();
+    assert_eq!(names.find(|it| it.name == "b0").map(|it| it.address), Some(None));
 }
 
 #[test]
