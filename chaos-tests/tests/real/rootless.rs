@@ -12,7 +12,7 @@ use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, Swarm, swarm, wait_until};
 use swarm_model::node::Role;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use crate::networks::run;
@@ -161,6 +161,47 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     // The only manager is gone.
     cluster.node(0).kill()?;
     both_answer(api).await
+}
+
+/// Whether a socket of this test, with both options that share addresses, can listen at `at`.
+fn can_take(at: SocketAddr) -> Result<bool> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    // Only as root is the test another user than the daemon.
+    socket.set_reuseport(geteuid().is_root())?;
+    Ok(socket.bind(at).is_ok() && socket.listen(1).is_ok())
+}
+
+#[test(needs(PERL))]
+async fn nobody_takes_an_endpoint_while_its_task_runs() -> Result<()> {
+    let mut cluster = Cluster::empty()?;
+    let dir = start(&mut cluster, None, &["init", "--foreground"]).await?;
+    cluster.settled().await?;
+    run(&dir, "network create shop").await?;
+    for name in ["api", "front"] {
+        let options = format!("--name {name} --label swarm.ports=7070");
+        create(&dir, &options, "{{.Task.Address}}", "7070").await?;
+    }
+    let variable = "SWARM_ENDPOINT_API_7070";
+    let at = run(&dir, &format!("exec front.1 printenv {variable}")).await?.trim().parse()?;
+
+    cluster.node(0).kill()?;
+    ensure!(!can_take(at)?, "the endpoint is free while the daemon is down");
+    cluster.node(0).restart()?;
+    cluster.node(0).serving().await?;
+    answer(&dir, "front.1", variable).await?;
+
+    run(&dir, "service rm api").await?;
+    let is_closed = async || TcpStream::connect(at).await.is_err().then_some(());
+    wait_until("the daemon closes the endpoint", SOON, is_closed).await?;
+    ensure!(!can_take(at)?, "the endpoint of a removed service is free");
+
+    run(&dir, "service rm front").await?;
+    wait_until("the holder exits after the last task", SOON, async || {
+        let has_ended = cluster.nodes()[0].task_processes().ok()?.is_empty();
+        (has_ended && can_take(at).ok()?).then_some(())
+    })
+    .await
 }
 
 #[test]

@@ -352,7 +352,7 @@ fn send(stream: &mut UnixStream, body: &[u8]) -> io::Result<()> {
     stream.write_all(&[&length.to_le_bytes()[..], body].concat())
 }
 
-fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
     Ok(serde_json::from_slice(&receive(stream)?)?)
 }
 

@@ -15,6 +15,7 @@ mod change;
 pub mod control;
 mod device;
 mod dns;
+pub mod endpoint_holder;
 pub mod floating;
 mod frames;
 pub mod frames_port;
@@ -28,6 +29,7 @@ mod listen;
 pub mod loopback;
 mod occupant;
 mod plane;
+mod program;
 pub mod relay;
 pub mod requirements;
 mod shared;
@@ -43,8 +45,9 @@ pub use listen::listen_inside;
 pub use occupant::{Publisher, occupant, occupant_at};
 pub use plane::{
     ARGUMENT, StandIn, has_addresses, interface, is_running, parse_mac, readdress,
-    remove_leftovers, run_if_asked, set_mac,
+    remove_leftovers, remove_saved_tables, set_mac,
 };
+pub use program::run_if_asked;
 pub use start::{Started, start};
 pub use topology::hostname;
 

@@ -1,8 +1,9 @@
-//! Starts a data plane as a process that outlives this one.
+//! Starts the processes that outlive the daemon: the data plane, and the endpoint holder.
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
 
@@ -30,22 +31,25 @@ impl Started {
 ///
 /// [`run_if_asked`]: crate::run_if_asked
 pub fn start(program: &Path, dir: &Path, node: NodeId, listen: SocketAddr) -> io::Result<Started> {
-    let mut child = Command::new(program)
-        .arg(ARGUMENT)
-        .arg(dir)
-        .arg(node.to_string())
-        .arg(listen.to_string())
-        .env_clear()
-        .current_dir("/")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()?;
-    // The thread reaps the data plane if it exits before this process.
+    let mut command = Command::new(program);
+    command.arg(ARGUMENT).arg(dir).arg(node.to_string()).arg(listen.to_string());
+    spawn(ARGUMENT, command.stdin(Stdio::null()))
+}
+
+/// Starts an [endpoint holder](crate::endpoint_holder) with its control socket.
+pub(crate) fn endpoint_holder(
+    program: &Path,
+    places: &[PathBuf],
+    socket: OwnedFd,
+) -> io::Result<()> {
+    let name = crate::endpoint_holder::ARGUMENT;
+    spawn(name, Command::new(program).arg(name).args(places).stdin(socket)).map(drop)
+}
+
+fn spawn(name: &str, command: &mut Command) -> io::Result<Started> {
+    let command = command.env_clear().current_dir("/");
+    let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    // The thread reaps the child if it exits before this process.
     let wait = move || drop(child.wait());
-    std::thread::Builder::new()
-        .name("data-plane".to_owned())
-        .stack_size(32 << 10)
-        .spawn(wait)
-        .map(Started)
+    std::thread::Builder::new().name(name.to_owned()).stack_size(32 << 10).spawn(wait).map(Started)
 }

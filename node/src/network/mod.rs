@@ -128,6 +128,8 @@ pub(crate) fn is_wanted(core: &Core, view: &Arc<View>) -> bool {
 
 /// Runs until the node stops. `listen` is the listening address of the mesh.
 pub(crate) async fn run(overlay: Arc<Overlay>, listen: SocketAddr, read: Reader) {
+    // Without networks, no data plane does this. A failure means that the kernel has no usable nftables.
+    overlay.work.run(swarm_network::remove_saved_tables).await.ok();
     let cancel = overlay.tasks.token();
     let (told, hears) = watch::channel(0);
     let dir = overlay.data_dir.join(DIR);

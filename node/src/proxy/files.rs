@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use swarm_model::id::TaskId;
+use swarm_network::endpoint_holder::SOCKET;
 
 use super::endpoints::Endpoints;
 
@@ -18,6 +19,13 @@ pub(super) fn path(data_dir: &Path, task: TaskId) -> PathBuf {
     data_dir.join(DIR).join(task.to_string())
 }
 
+/// Creates the directory of the files, which also has the socket of the endpoint holder. Blocking.
+pub(super) fn directory(data_dir: &Path) -> io::Result<PathBuf> {
+    let dir = data_dir.join(DIR);
+    DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+    Ok(dir)
+}
+
 /// Writes a file for each task whose endpoints in `now` differ from those in `before`. Removes every file that
 /// does not belong to a task in `now`. Readers see either the old or the new content. Blocking.
 pub(super) fn write(
@@ -25,12 +33,11 @@ pub(super) fn write(
     before: &BTreeMap<TaskId, Endpoints>,
     now: &BTreeMap<TaskId, Endpoints>,
 ) -> io::Result<()> {
-    let dir = data_dir.join(DIR);
-    DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+    let dir = directory(data_dir)?;
     for entry in fs::read_dir(&dir)? {
         let entry = entry?;
         let task = entry.file_name().to_str().and_then(|name| name.parse::<TaskId>().ok());
-        if task.is_none_or(|task| !now.contains_key(&task)) {
+        if task.is_none_or(|task| !now.contains_key(&task)) && entry.file_name() != SOCKET {
             fs::remove_file(entry.path())?;
         }
     }

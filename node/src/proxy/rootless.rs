@@ -6,12 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, TcpListener};
+use std::path::Path;
 use std::sync::Arc;
 
 use swarm_model::id::TaskId;
 use swarm_model::port::Protocol;
 use swarm_model::view::View;
 use swarm_network::control::TakenPort;
+use swarm_network::endpoint_holder::{Addresses, Holder, listen_at};
+use swarm_runtime::process::TASKS;
 
 use super::endpoints::Endpoints;
 use super::files;
@@ -38,6 +41,9 @@ pub(super) struct Rootless {
     /// The content of the endpoint files; `None` if the content is unknown.
     written: Option<BTreeMap<TaskId, Endpoints>>,
     write_failed: bool,
+    /// The connection to the endpoint holder, and the addresses that it has confirmed.
+    holder: Option<(Holder, Addresses)>,
+    hold_failed: bool,
     /// The ports that other programs occupy, as last reported to the other nodes.
     reported: String,
 }
@@ -52,6 +58,8 @@ impl Rootless {
             published: Listeners::default(),
             written: None,
             write_failed: false,
+            holder: None,
+            hold_failed: false,
             reported: String::new(),
         }
     }
@@ -81,12 +89,13 @@ impl Rootless {
         // Published ports require the call to be repeated, because the machine's addresses can change at any time.
         let has_ports = !published.is_empty();
         self.publish(proxying, published).await;
-        self.services.set(proxying, services, TcpListener::bind);
+        self.services.set(proxying, services, listen_at);
         // If the proxy could not open an address, another program may be listening there. Tasks must therefore not
         // be given that address.
         for endpoints in tasks.values_mut() {
             endpoints.0.retain(|_name, at| !self.services.failed().contains_key(at));
         }
+        self.hold(proxying, &tasks).await;
         self.write(proxying, &tasks).await;
         let variables = |(task, endpoints): (&TaskId, &Endpoints)| {
             let mut variables = endpoints.variables();
@@ -95,7 +104,7 @@ impl Rootless {
             (*task, variables)
         };
         proxying.proxy.variables.set(tasks.iter().map(variables).collect());
-        has_ports || self.write_failed || !self.services.failed().is_empty()
+        has_ports || self.write_failed || self.hold_failed || !self.services.failed().is_empty()
     }
 
     /// Opens the published ports, with a separate socket for each IPv4 address of the node. A wildcard socket
@@ -123,6 +132,36 @@ impl Rootless {
             |port| TakenPort { protocol: Protocol::Tcp, port, program: None, process: None };
         let taken: Vec<TakenPort> = taken.into_iter().map(entry).collect();
         tell_taken_ports(proxying, &taken, &mut self.reported);
+    }
+
+    /// Keeps other users from the addresses that the tasks are about to get. A failure is logged and retried.
+    async fn hold(&mut self, proxying: &Proxying, tasks: &BTreeMap<TaskId, Endpoints>) {
+        let given = tasks.iter().filter(|(_, it)| !it.0.is_empty());
+        let now: Addresses =
+            given.map(|(id, it)| (*id, it.0.values().copied().collect())).collect();
+        if now.is_empty() {
+            (self.holder, self.hold_failed) = (None, false);
+            return;
+        }
+        if self.holder.as_ref().is_some_and(|(_, held)| *held == now) {
+            return;
+        }
+
+        let (dir, known) = (proxying.data_dir.clone(), self.holder.take());
+        let hold = move || {
+            let program = Path::new("/proc/self/exe");
+            let mut holder = match known {
+                Some((holder, _)) => holder,
+                None => Holder::open(program, &files::directory(&dir)?, &dir.join(TASKS))?,
+            };
+            holder.hold(&now).map(|()| (holder, now))
+        };
+        let held = proxying.work.run(hold).await;
+        if let Some(error) = held.as_ref().err().filter(|_| !self.hold_failed) {
+            tracing::warn!(%error, "other users can take the endpoints while the daemon is down");
+        }
+        self.hold_failed = held.is_err();
+        self.holder = held.ok();
     }
 
     /// Updates the endpoint files. A full disk must not keep tasks from starting, so a failure is only logged.

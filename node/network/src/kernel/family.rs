@@ -11,7 +11,7 @@ pub(crate) enum Family {
 
 impl Family {
     /// The family's number in `include/uapi/linux/netfilter.h`.
-    pub(super) fn number(self) -> u8 {
+    pub(crate) fn number(self) -> u8 {
         match self {
             Self::Ipv4 => 2,
             Self::Ipv6 => 10,

@@ -45,7 +45,7 @@ pub(crate) use link::{Ethernet, Links, VethPair};
 pub(crate) use namespace::{NAMES, Namespace, in_new_namespace, within};
 pub(crate) use ports::{Reservation, holder, listeners, owner};
 pub(crate) use route::{PolicyRoute, Route};
-pub(crate) use ruleset::{Contents, tables};
+pub(crate) use ruleset::{Contents, tables, tables_with};
 pub(crate) use settings::{IPV4 as SETTINGS, disable_ipv6, set};
 pub(crate) use signals::{await_sigterm, block_sigterm, ignore_termination_signals};
 pub(crate) use tun::{HEADER as TUN_HEADER, Tap, Tun};

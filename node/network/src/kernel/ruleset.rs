@@ -69,6 +69,15 @@ pub(crate) fn tables(
     Ok(tables)
 }
 
+/// The tables of the calling thread's namespace that have one of `chains`, by address family and name.
+pub(crate) fn tables_with(chains: &[&str]) -> io::Result<BTreeSet<(u8, String)>> {
+    const NAME: u16 = 3;
+    let all =
+        Netlink::firewall()?.list(Request::new(GET_CHAINS, 0, &ALL, &Attributes::default()))?;
+    let all = all.iter().filter_map(|message| split(message));
+    Ok(all.filter(|(_, chain)| chains.contains(&&*text(chain, NAME))).map(|it| it.0).collect())
+}
+
 /// Whether the policy of the chain with these attributes is `drop`.
 pub(super) fn has_drop_policy(chain: &[u8]) -> bool {
     const POLICY: u16 = 5;

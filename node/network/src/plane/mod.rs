@@ -54,8 +54,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 use self::fatal::exit_on_panic;
 use self::forward::Forwarder;
 pub use self::interface::{has_addresses, readdress};
-pub use self::leftovers::remove_leftovers;
 use self::leftovers::undo_on_failure;
+pub use self::leftovers::{remove_leftovers, remove_saved_tables};
 pub use self::lock::is_running;
 pub use self::mac::{parse_mac, set_mac};
 use self::network::ContainerNetwork;
@@ -83,23 +83,18 @@ pub(crate) const NAME: &std::ffi::CStr = c"data-plane";
 /// The `oom_score_adj` of the data plane. It makes the out-of-memory killer choose tasks before the data plane.
 const OOM_SCORE: &str = "-500";
 
-/// Runs this process as a data plane if `arguments` ask for that. `arguments` begins with the program's name. Call
-/// this function before any thread is started.
-pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
-    if arguments.nth(1)? != ARGUMENT {
-        return None;
-    }
-    let words: Vec<OsString> = arguments.collect();
-    let [dir, node, listen] = words.as_slice() else { return Some(ExitCode::from(2)) };
-    let Ok(listen) = listen.to_string_lossy().parse() else { return Some(ExitCode::from(2)) };
-    Some(match run(Path::new(dir), &node.to_string_lossy(), listen) {
+/// Runs this process as a data plane. `arguments` are those after [`ARGUMENT`].
+pub(crate) fn main(arguments: &[OsString]) -> ExitCode {
+    let [dir, node, listen] = arguments else { return ExitCode::from(2) };
+    let Ok(listen) = listen.to_string_lossy().parse() else { return ExitCode::from(2) };
+    match run(Path::new(dir), &node.to_string_lossy(), listen) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // The daemon reads the reason from this file.
             fs::write(Path::new(dir).join(crate::FAILURE), error.to_string()).ok();
             ExitCode::FAILURE
         }
-    })
+    }
 }
 
 fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {

@@ -42,6 +42,8 @@ const LINK_INDEX: &str = "conf/lo/tag";
 pub(super) const MTU: u32 = 1420;
 /// The MTU of the link between the host and the containers' network.
 const LINK_MTU: u32 = 1500;
+/// The number of characters of a node's id in the name of its interface.
+pub(super) const ID_LENGTH: usize = 8;
 /// Names of interfaces.
 pub(super) const OVERLAY: &str = "overlay";
 const HOST: &str = "host";
@@ -102,7 +104,7 @@ pub(super) struct Devices {
 
 /// The name of a node's interface on the host. The node's namespace and nftables table have the same name.
 pub fn interface(node: &str) -> String {
-    format!("{PREFIX}{}", node.chars().take(8).collect::<String>())
+    format!("{PREFIX}{}", node.chars().take(ID_LENGTH).collect::<String>())
 }
 
 /// Makes this namespace a router. Every relevant setting is written, because a new namespace inherits the host's

@@ -15,6 +15,7 @@ use swarm_model::ordering::IntoMap as _;
 use super::fatal::fail;
 use super::host_forwarding::HostForwarding;
 use super::lans::Lans;
+use super::leftovers::remove_saved_tables;
 use super::network::ContainerNetwork;
 use super::peers::Peers;
 use super::sweeper::Sweeper;
@@ -146,7 +147,8 @@ impl Reconciler {
                 state.network.forget_rules();
                 state.forwarding.forget_rules();
             }
-            // Ignore a failure: the update is retried on the next event or topology.
+            // Ignore failures: these steps are retried on the next event or topology.
+            remove_saved_tables().ok();
             state.forwarding.update().ok();
             // Any change of nftables ends the wait, so this also follows a start of Docker. `swarm doctor` reports
             // missing rules.

@@ -264,4 +264,11 @@ fn nft_loads_the_saved_rules_of_a_host_and_the_copy_does_not_remain() {
         tables if tables.is_empty() => Ok(()),
         tables => Err(tables),
     });
+    // To the other host, these are the tables of a node that has left.
+    let other = Place::named(&b.name);
+    assert_eq!(prints(&other, &load).trim(), "loaded");
+    eventually("the foreign tables are removed", || match prints(&other, "nft list tables") {
+        tables if tables.contains(&a.inside()) || !tables.contains(&b.inside()) => Err(tables),
+        _ => Ok(()),
+    });
 }

@@ -8,7 +8,7 @@ use swarm_model::clock::Clock;
 use crate::logs::LogStore;
 
 /// The subdirectory for run directories in a node's data directory. A run directory holds the files of one task.
-pub(super) const TASKS: &str = "tasks";
+pub const TASKS: &str = "tasks";
 
 /// The directory of the data plane in a data directory.
 pub const DATA_PLANE: &str = "network";

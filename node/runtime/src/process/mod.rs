@@ -96,7 +96,7 @@ use super::{
     Adopted, Answer, Cpu, Detail, Entrance, ExecRequest, ExecSession, Exit, Failure, FileDirs,
     Launch, PodRecord, Samples, SidecarRun, Started, TaskCounters, TaskRuntime, free_ports,
 };
-pub use config::{DATA_PLANE, ProcessConfig};
+pub use config::{DATA_PLANE, ProcessConfig, TASKS};
 pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
 pub use control::{containers, move_to_memory};
 pub use descriptors::close_inherited;
