@@ -2,7 +2,10 @@
 
 use anyhow::Result;
 use swarm_chaos::real::{Cluster, wait_until};
+use swarm_model::id::ClusterId;
 use swarm_model::node::Role;
+use swarm_model::units::Timestamp;
+use swarm_net::ca::{Root, certificate_pem};
 
 use crate::federation::lab::Lab;
 use crate::pages::run;
@@ -95,3 +98,109 @@ async fn firewalls_and_an_address_without_a_holder_are_problems_until_they_are_m
     site.run(&format!("{all} active; done")).await?;
     site.shows(&absent("address-unheld"), "none").await.map(drop)
 }
+
+#[test]
+async fn an_only_manager_tells_that_its_daemon_keeps_restarting() -> Result<()> {
+    let mut cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    run(&dir, "swarm alert settings --group 1s; swarm alert rule set restarts --threshold 3")
+        .await?;
+    for count in 1..=3 {
+        run(&dir, "! swarm alert ls | grep 'keeps restarting'").await?;
+        cluster.node(0).kill()?;
+        cluster.node(0).restart()?;
+        let counted = format!(
+            "test $(grep -o '\"2[^\"]*Z\"' {}/restarts.json | wc -l) = {count}",
+            dir.display()
+        );
+        wait_until("the start is counted", LONG, async || {
+            run(&dir, &format!("{counted}; swarm service ls")).await.ok()
+        })
+        .await?;
+    }
+    let list =
+        "swarm alert ls --format '{{.State}} {{.Problem.Summary}}' | grep 'firing The daemon of'";
+    wait_until("the alert fires", LONG, async || run(&dir, list).await.ok()).await.map(drop)
+}
+
+#[test(needs(LONG, SITE, KUBECTL))]
+async fn objects_that_lack_something_are_problems_until_they_have_it() -> Result<()> {
+    let lab = Lab::start(1, 0).await?;
+    let site = &lab.hub;
+    site.image("app:1", "exec /bin/busybox sleep 9999", 0).await?;
+    let expired = Root::create(ClusterId::from_raw(1), Timestamp::from_millis(1 << 32))?;
+    let expired = certificate_pem(expired.cert_der());
+    let apply = |objects: &str| {
+        format!(
+            "swarm kubeconfig >kube; kubectl --kubeconfig kube apply -f - <<'END'\n{objects}\nEND"
+        )
+    };
+    let first = format!("{OBJECTS}stringData: {{tls.key: a, tls.crt: {expired:?}}}");
+    site.run("swarm alert settings --group 1s; swarm update --oidc-issuer https://127.0.0.1:9 --oidc-client a").await?;
+    site.run(&format!("swarm secret create unused - <<'END'\n{expired}END")).await?;
+    site.run(&apply(&first)).await?;
+
+    let list = "swarm alert ls -A --format '{{.State}} {{.Problem.Summary}}: {{.Problem.Cause}}' | grep '^[pf]'";
+    let expected = [
+        "Pod shop/files waits, and starts nothing new: it names what does not exist: PersistentVolumeClaim gone",
+        "Service second cannot serve its clients: it is pending: port 8085",
+        "Service typo cannot serve its clients: Service typo selects no workload",
+        "Ingress front cannot serve its clients: Service back does not exist",
+        "HorizontalPodAutoscaler load scales nothing: Deployment wbe does not exist",
+        "The certificate in secret tls has expired",
+        "Logins through https://127.0.0.1:9 fail",
+    ];
+    for text in expected {
+        site.shows(list, text).await?;
+    }
+    site.shows(&format!("{list} | grep 'is down'"), "container a cannot start").await?;
+    let own = r"cannot serve\|waits,\|scales\|in secret\|Logins";
+    let count = format!("echo found $({list} | grep -c '{own}')");
+    site.shows(&count, &format!("found {}", expected.len())).await?;
+
+    site.run("swarm update --oidc-issuer off").await?;
+    site.run(
+        "export KUBECONFIG=kube; kubectl -n shop delete pod files; kubectl delete svc first typo
+        kubectl delete hpa load; kubectl delete secret tls; kubectl create service clusterip back --tcp 80",
+    )
+    .await?;
+    site.shows(list, "Ingress front cannot serve its clients: Service back selects no workload")
+        .await?;
+    site.shows(&count, "found 1").await.map(drop)
+}
+
+const OBJECTS: &str = "---
+{apiVersion: v1, kind: Namespace, metadata: {name: shop}}
+---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 0, selector: {matchLabels: {app: web}},
+  template: {metadata: {labels: {app: web}}, spec: {containers: [{name: a, image: 'app:1', command: [/bin/app]}]}}}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: first},
+  spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 8085}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: second},
+  spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 8085}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: typo},
+  spec: {type: NodePort, selector: {app: wbe}, ports: [{port: 80}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: front},
+  spec: {tls: [{secretName: tls}], defaultBackend: {service: {name: back, port: {number: 80}}}}}
+---
+{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: load},
+  spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: wbe}}}
+---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: db, namespace: shop},
+  spec: {selector: {matchLabels: {app: db}},
+  template: {metadata: {labels: {app: db}}, spec: {containers: [{name: a, image: 'app:1', command: [/bin/app],
+    envFrom: [{configMapRef: {name: settings}}]}]}}}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: files, namespace: shop},
+  spec: {containers: [{name: a, image: 'app:1', volumeMounts: [{name: a, mountPath: /a}]}],
+    volumes: [{name: a, persistentVolumeClaim: {claimName: gone}}]}}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: tls}
+type: kubernetes.io/tls
+";

@@ -59,6 +59,17 @@ pub fn is_signed_by(certificate: &[u8], issuer: &[u8]) -> bool {
     certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }
 
+/// When the first certificate in a PEM file becomes valid, and when it expires. `None` for other content, and for
+/// a bundle of CAs, which may well have expired ones.
+pub fn validity(file: &[u8]) -> Option<(Timestamp, Timestamp)> {
+    let blocks = pem::parse_many(file).ok()?;
+    let mut all = blocks.iter().filter(|it| it.tag() == "CERTIFICATE");
+    let first = parse(all.next()?.contents()).ok()?;
+    let (start, end) = (first.validity().not_before, first.validity().not_after);
+    (!first.is_ca() || all.next().is_none())
+        .then(|| (stamp(start.timestamp()), stamp(end.timestamp())))
+}
+
 impl NodeCertificate {
     pub(crate) fn read(der: &[u8]) -> Result<Self, Error> {
         let certificate = parse(der)?;

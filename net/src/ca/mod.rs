@@ -15,7 +15,7 @@ mod secret;
 mod token;
 
 pub use authorities::Authorities;
-pub use certificate::{CLOCK_SKEW, is_older, is_signed_by};
+pub use certificate::{CLOCK_SKEW, is_older, is_signed_by, validity};
 pub use identity::{IDENTITY_FILE, Identity};
 pub use key::NodeKey;
 pub use root::{Root, certificate_pem, digest, holder, requested_key};

@@ -1,5 +1,6 @@
 //! The promises of channels, networks, quotas, images, failovers and unlock methods.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use swarm_data::data_set::{DataSet, fails_over};
@@ -10,7 +11,9 @@ use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts};
 use swarm_model::feature::Feature;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::image_copies::loaded_images;
-use swarm_model::node::Reachability;
+use swarm_model::ingress::INGRESS;
+use swarm_model::node::{Reachability, Role};
+use swarm_model::port::Port;
 use swarm_model::tenant::Amounts;
 use swarm_model::units::Bytes;
 use swarm_model::view::View;
@@ -67,6 +70,33 @@ pub(crate) fn of_networks(view: &View) -> impl Iterator<Item = AlertProblem> {
 pub fn publishes_in_networks(view: &View) -> bool {
     let mut templates = view.services.values().filter(|it| !it.removing).map(|it| &it.template);
     templates.any(|it| !it.ports.is_empty() && !it.runtime.program().networks.is_empty())
+}
+
+/// Whether something declared uses the port for networks between two nodes: containers in a common network, a
+/// port that all nodes publish, or a failover, whose tasks watch the managers through it.
+pub fn needs_path(view: &View, one: NodeId, other: NodeId) -> bool {
+    let networked = |node| {
+        let active = view.tasks_on(node).filter(|it| it.is_active());
+        active.filter(|it| !it.template.runtime.program().networks.is_empty())
+    };
+    let networks = |node| {
+        let joined = networked(node).flat_map(|it| &it.template.runtime.program().networks);
+        BTreeSet::from_iter(joined.filter(|it| it.name != INGRESS).map(|it| it.network))
+    };
+    let publishes = |node| {
+        networked(node).any(|task| {
+            let selecting = view.balancers_selecting(task);
+            let mut balancers = selecting.iter().filter_map(|it| view.balancer(*it));
+            task.ports().iter().any(Port::is_ingress)
+                || balancers.any(|it| it.published().next().is_some())
+        })
+    };
+    let watches = |node, peer| {
+        view.nodes.get(&peer).is_some_and(|it| it.spec.role == Role::Manager)
+            && view.backups.keys().any(|&id| fails_over(view, id) && holders::holds(view, id, node))
+    };
+    !networks(one).is_disjoint(&networks(other))
+        || [(one, other), (other, one)].into_iter().any(|(a, b)| publishes(a) || watches(a, b))
 }
 
 /// The namespaces whose changes are refused, or soon will be. Services may declare their whole quota, but the

@@ -45,6 +45,8 @@ pub struct Engine {
     onsets: BTreeMap<AlertKey, Onset>,
     /// The uptime since which the problem of a firing alert has been absent.
     quiet: BTreeMap<AlertKey, Duration>,
+    /// The uptime of the first step.
+    began: Option<Duration>,
 }
 
 /// The wall clock may have been set back.
@@ -67,6 +69,7 @@ impl Engine {
         uptime: Duration,
     ) -> Option<AlertStep> {
         let (earlier, policy) = (std::mem::take(self), Policy(table));
+        let began = *self.began.insert(earlier.began.unwrap_or(uptime));
         let present = problems.iter().map(|it| (it.key(), it)).into_map();
         let mut changed = Vec::new();
         for (key, problem) in present.iter().filter(|it| needs_alert(table, it.1)) {
@@ -82,7 +85,7 @@ impl Engine {
                     .then(|| old.and_then(|it| it.unsilenced).unwrap_or(uptime)),
             };
             self.onsets.insert(*key, onset);
-            changed.extend(fire(table, problem, onset, now, uptime));
+            changed.extend(fire(table, problem, onset, now, (began, uptime)));
         }
         changed.truncate(CHANGES_MAX);
         changed.iter_mut().for_each(|it| name_affected(&mut it.problem, problems));
@@ -115,15 +118,19 @@ fn fire(
     problem: &AlertProblem,
     onset: Onset,
     now: Timestamp,
-    uptime: Duration,
+    (began, uptime): (Duration, Duration),
 ) -> Option<Alert> {
     let policy = Policy(table);
-    let mut delay = policy.rule(problem.rule, problem.target.service()).delay;
-    if problem.rule == AlertRule::SiteOffline {
-        // Each of its sites has been offline for the rule's time already.
-        delay = delay.min(REDIAL);
-    }
-    let has_lasted = uptime - onset.critical.unwrap_or(onset.any) >= delay;
+    let delay = policy.rule(problem.rule, problem.target.service()).delay;
+    let has_lasted = if problem.rule == AlertRule::SiteOffline {
+        // Each of its sites has been offline for the rule's time already, but the hub may have been, too.
+        uptime - began >= REDIAL.min(delay * 2)
+    } else if problem.rule == AlertRule::Restarts && problem.target.service().is_none() {
+        // The daemon may be this one, and end again before the delay has passed.
+        true
+    } else {
+        uptime - onset.critical.unwrap_or(onset.any) >= delay
+    };
     let new = || Alert {
         problem: problem.clone(),
         since: before(now, uptime - onset.any),

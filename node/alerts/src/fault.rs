@@ -34,4 +34,11 @@ pub enum Fault {
     },
     /// No node holds this floating address.
     Unheld(String),
+    /// This manager cannot use the identity provider.
+    Provider {
+        /// Its URL.
+        issuer: String,
+        /// The error.
+        why: String,
+    },
 }

@@ -4,6 +4,7 @@
 
 mod advice;
 pub mod cluster;
+pub mod data;
 mod engine;
 mod entry;
 mod expiry;
@@ -15,11 +16,13 @@ pub mod last_line;
 mod machine;
 mod mail;
 mod nodes;
+mod objects;
 mod policy;
 mod problem;
 mod restarts;
 mod service;
 mod slot;
+mod starts;
 mod survey;
 mod text;
 
@@ -28,11 +31,12 @@ pub use engine::Engine;
 pub use entry::{AlertEntry, AlertState, entries};
 pub use fault::Fault;
 pub use format::{Post, post};
-pub use machine::{Disk, MachineFacts, Obstacle, machine_problems};
+pub use machine::{Disk, MachineFacts, Obstacle, StoredCertificate, machine_problems};
 pub use mail::Addresses;
 pub use nodes::Announcements;
 pub use policy::{Policy, RuleSettings, condition};
 pub use problem::{no_quorum, one_line};
 pub use service::shortage;
+pub use starts::Starts;
 pub use survey::Survey;
 pub use text::Letter;

@@ -3,6 +3,7 @@
 //! A node reports only when a summary changes, so the texts have thresholds and no measurements.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ const HYSTERESIS: u32 = 2;
 const OVERDUE: u32 = 75;
 /// How long a loss of log lines counts as a problem.
 const LOSS_SHOWN: Duration = Duration::from_secs(600);
+/// The number of secrets of one namespace in a report. A tenant must not crowd out the others.
+const SECRETS_MAX: usize = 4;
 /// What helps with a read-only disk.
 pub(crate) const REPAIR: &str =
     "Look for disk errors in the kernel's log, check the file system, and mount it for writing.";
@@ -48,6 +51,17 @@ pub enum Obstacle {
     Distrust(String),
     /// The source of a bind mount, a device or the program is gone.
     MissingPath(String),
+}
+
+/// The certificate in a secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredCertificate {
+    /// The namespace of the secret.
+    pub namespace: Namespace,
+    /// Its name.
+    pub secret: String,
+    /// When the certificate becomes valid, and when it expires.
+    pub validity: (Timestamp, Timestamp),
 }
 
 /// What a node knows about its machine.
@@ -77,6 +91,8 @@ pub struct MachineFacts {
     pub faults: Vec<Fault>,
     /// The namespace and the name of each service with an obstacle.
     pub obstacles: Vec<(Namespace, String, Obstacle)>,
+    /// The certificates in the cluster's secrets, if this node leads.
+    pub stored_certificates: Vec<StoredCertificate>,
 }
 
 /// The problems of one node, while they are collected.
@@ -100,6 +116,7 @@ pub fn machine_problems(
     report.resources(facts);
     report.upkeep(facts, now);
     report.obstacles(facts);
+    report.secrets(facts, now);
 
     let mut all = report.found;
     all.order_by_key(|it| Reverse(it.rule.severity()));
@@ -140,6 +157,7 @@ impl Report<'_> {
         advice: Advice<'_>,
     ) {
         let (summary, cause) = match rule.is_merged() {
+            true if rule == AlertRule::SecretExpiring => (what.to_owned(), cause.to_owned()),
             true => (what.to_owned(), format!("on {}: {cause}", self.name)),
             false => (format!("Node {} {what}", self.name), cause.to_owned()),
         };
@@ -222,6 +240,14 @@ impl Report<'_> {
                 ];
                 self.add((AlertRule::AddressUnheld, ""), texts, Verb::Addresses.alone());
             }
+            Fault::Provider { issuer, why } => {
+                let texts: [&str; _] = [
+                    &format!("Logins through {issuer} fail"),
+                    why,
+                    "Check the identity provider, the way to it, and the cluster's --oidc settings.",
+                ];
+                self.add((AlertRule::ProviderFailing, ""), texts, Verb::Status.alone());
+            }
         }
     }
 
@@ -297,6 +323,35 @@ impl Report<'_> {
             let step = "Check the sink. The nodes keep its lines until their buffers are full.";
             let what = format!("Log sink {name} accepts no lines");
             self.add((AlertRule::SinkFailing, name), [&what, error, step], sinks);
+        }
+    }
+
+    /// A short-lived certificate is due only after the time at which its issuer would have renewed it.
+    fn secrets(&mut self, facts: &MachineFacts, now: Timestamp) {
+        let notice = HOUR * 24 * self.threshold(AlertRule::SecretExpiring);
+        let mut due = Vec::from_iter(facts.stored_certificates.iter().filter(|it| {
+            let (start, end) = it.validity;
+            end.since(now) <= notice.min(end.since(start) / 100 * (100 - OVERDUE))
+        }));
+        due.order_by_key(|it| it.validity.1);
+        let mut told = BTreeSet::new();
+        for StoredCertificate { namespace, secret, validity: (_, end) } in due {
+            let count = told.iter().filter(|(it, _)| *it == namespace).count();
+            if count == SECRETS_MAX || !told.insert((namespace, secret)) {
+                continue;
+            }
+            let name = problem::qualified(namespace, secret);
+            let state = if *end <= now { "has expired" } else { "expires soon" };
+            let texts: [&str; _] = [
+                &format!("The certificate in secret {name} {state}"),
+                &format!("it is valid until {end}"),
+                "Renew the certificate, or check the program that renews it.",
+            ];
+            self.add(
+                (AlertRule::SecretExpiring, &name),
+                texts,
+                Verb::Secrets.within(namespace, ""),
+            );
         }
     }
 

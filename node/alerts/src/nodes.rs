@@ -13,8 +13,12 @@ use crate::advice::Verb;
 use crate::problem::{self, CLUSTER};
 
 /// The rules whose reports concern a namespace.
-const OF_NAMESPACES: [AlertRule; 3] =
-    [AlertRule::StorageQuota, AlertRule::CannotRestart, AlertRule::ShareFault];
+const OF_NAMESPACES: [AlertRule; 4] = [
+    AlertRule::StorageQuota,
+    AlertRule::CannotRestart,
+    AlertRule::ShareFault,
+    AlertRule::SecretExpiring,
+];
 
 /// What nodes announce by gossip, which also works for a node that cannot write.
 #[derive(Debug, Clone, Default)]

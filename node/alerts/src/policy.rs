@@ -89,7 +89,7 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::NoQuorum => "the cluster has no leader",
         AlertRule::NodeDown => "a node is down, and is not drained",
         AlertRule::OutOfMemory => "a task was killed for lack of memory",
-        AlertRule::Restarts => "a task was restarted # times in 10 minutes",
+        AlertRule::Restarts => "a task was restarted # times in 10 minutes, or a daemon in an hour",
         AlertRule::ServiceDown => "no task is ready",
         AlertRule::UpdateFailed => "an update was paused or rolled back after a failure",
         AlertRule::JobFailed => "the last run of a job failed",
@@ -141,6 +141,10 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::NamespaceQuota => {
             "a tenant's objects take #% of their limit, or a namespace exceeds its quota"
         }
+        AlertRule::SecretExpiring => "a certificate in a secret expires within # days",
+        AlertRule::ProviderFailing => "a manager cannot use the identity provider",
+        AlertRule::ObjectPending => "a Kubernetes object lacks what it needs",
+        AlertRule::DataDiverged => "a snapshot may have writes that its volume lacks",
     };
     text.replace('#', &threshold.to_string())
 }

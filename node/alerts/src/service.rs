@@ -19,14 +19,17 @@ use swarm_model::view::View;
 use crate::advice::Verb;
 use crate::policy::Policy;
 use crate::restarts::{Ends, crashed_at};
-use crate::slot::{self, SlotState, ended_at, last_exit};
-use crate::{job, problem};
+use crate::slot::{self, Lapses, SlotState, ended_at, last_exit};
+use crate::{data, job, problem};
 
 /// A slot has recovered from its restarts when it has run as long as they lasted, within these limits.
 const RECOVERY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
 const READ_LOGS: (&str, Verb) = ("Read its output, and correct the cause.", Verb::ServiceLogs);
 const FIND_NODE: (&str, Verb) =
     ("Change what the service asks for, or add a suitable node.", Verb::ExplainService);
+
+/// The words in the error of a task that the storage quota, or another quota, has stopped.
+pub(crate) const QUOTAS: [&str; 2] = ["storage quota", "twice the quota"];
 
 /// A service at one moment.
 pub(crate) struct Examination<'a> {
@@ -40,17 +43,23 @@ pub(crate) struct Examination<'a> {
 
 /// Why `service` lacks tasks, whichever rules are on; `None` if they are all ready or starting.
 pub fn shortage(view: &View, service: &Service, now: Timestamp) -> Option<AlertProblem> {
-    Examination::new(view, service, now).lacking(AlertRule::ServiceDegraded, "is degraded")
+    Examination::new(view, service, &Lapses::default(), now)
+        .lacking(AlertRule::ServiceDegraded, "is degraded")
 }
 
 impl<'a> Examination<'a> {
-    pub(crate) fn new(view: &'a View, service: &'a Service, now: Timestamp) -> Self {
+    pub(crate) fn new(
+        view: &'a View,
+        service: &'a Service,
+        lapses: &Lapses,
+        now: Timestamp,
+    ) -> Self {
         let tasks: Vec<&Task> = view.tasks_of(service.id).map(|it| &**it).collect();
         let is_active = |run| view.runs.get(&(service.id, run)).is_some_and(|it| it.is_active());
         let slots = tasks
             .chunk_by(|a, b| a.slot == b.slot)
             .filter(|own| own[0].slot.run().is_none_or(is_active))
-            .filter_map(|own| Some((own[0].slot, slot::state(view, service, own, now)?)))
+            .filter_map(|own| Some((own[0].slot, slot::state(view, service, own, lapses, now)?)))
             .into_map();
         let ready = slots.values().filter(|it| matches!(it, SlotState::Ready)).count();
         Self { view, service, now, tasks, slots, ready }
@@ -180,6 +189,9 @@ impl<'a> Examination<'a> {
         let (node, task) = lacking.min_by_key(|it| it.0)?;
         let step = match (node, task.node) {
             (Some(_), _) => ("Bring the node back.", Verb::ServiceTasks),
+            (None, _) if QUOTAS.iter().any(|it| task.status.error.contains(it)) => {
+                ("Use less in its namespace, or raise the quota.", Verb::ServiceTasks)
+            }
             (None, None) => FIND_NODE,
             (None, Some(_)) if ended_at(task).is_some() || task.status.pid.is_some() => READ_LOGS,
             (None, Some(_)) => {
@@ -200,6 +212,9 @@ impl<'a> Examination<'a> {
             found.cause = problem::one_line(&cause);
             found.caused_by = Some(AlertTarget::Node(node.id));
             found.exit_code = None;
+        } else if let Some((what, remedy)) = data::losses(self.view, self.service, task).first() {
+            found.cause = problem::one_line(what);
+            found.next_step = problem::one_line(&format!("To go on, {remedy}."));
         }
         Some(found)
     }

@@ -1,9 +1,11 @@
 //! The state of one slot. It tells a healthy start from a failure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarm_control::{Outlook, outlook};
-use swarm_model::id::NodeId;
+use swarm_model::container_status::{ContainerPhase, ContainerStatus, WaitReason};
+use swarm_model::id::{NodeId, TaskId};
 use swarm_model::node::Reachability;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -25,11 +27,30 @@ pub(crate) enum SlotState<'a> {
     Failing(&'a Task),
 }
 
+/// The tasks whose program has been ready, and no longer is. Their start is over, however young they are.
+#[derive(Debug, Default)]
+pub(crate) struct Lapses(BTreeSet<TaskId>);
+
+impl Lapses {
+    /// Takes a change of a task; `new` is `None` after its removal.
+    pub(crate) fn note(&mut self, old: &Task, new: Option<&Task>) {
+        let was_ready = self.0.remove(&old.id) || old.status.is_ready();
+        let run = |it: &Task| (it.status.pid, it.status.restarts);
+        if was_ready
+            && new
+                .is_some_and(|it| run(it) == run(old) && it.status.runs() && !it.status.is_ready())
+        {
+            self.0.insert(old.id);
+        }
+    }
+}
+
 /// The state of the slot that has `tasks`; `None` if the slot is not wanted.
 pub(crate) fn state<'a>(
     view: &View,
     service: &Service,
     tasks: &[&'a Task],
+    lapses: &Lapses,
     now: Timestamp,
 ) -> Option<SlotState<'a>> {
     let node = |task: &Task| task.node.and_then(|id| view.nodes.get(&id));
@@ -57,7 +78,8 @@ pub(crate) fn state<'a>(
     let is_repeated =
         |ended: &Task| task.restart.streak > 1 && last_exit(ended) != Some(ExitStatus::default());
     let is_excused = awaits_turn || task.status.is_restarting() && !is_repeated(task);
-    if !task.status.error.is_empty() && !task.status.runs() && !is_excused {
+    let has_error = !task.status.error.is_empty() && !task.status.runs() && !is_excused;
+    if has_error || task.status.containers.iter().any(cannot_start) {
         return Some(SlotState::Failing(task));
     }
     let repeats = |it: &&Task| {
@@ -73,7 +95,14 @@ pub(crate) fn state<'a>(
     let booted = node(task).filter(|_| task.status.restarts.is_some()).map(|it| it.meta.updated_at);
     let timeout = Duration::from_millis(service.update_policy().start_timeout_ms);
     let is_late = now.since(changed.max(booted.unwrap_or_default())) >= timeout;
-    Some(if is_late { SlotState::Failing(task) } else { SlotState::Starting })
+    let has_lapsed = lapses.0.contains(&task.id);
+    Some(if is_late || has_lapsed { SlotState::Failing(task) } else { SlotState::Starting })
+}
+
+/// The status of a pod has no error for such a container.
+fn cannot_start(container: &ContainerStatus) -> bool {
+    use WaitReason::{Config, Files, Image};
+    matches!(container.state, ContainerPhase::Waiting(Image | Files | Config))
 }
 
 fn awaits_dependency(view: &View, service: &Service) -> bool {

@@ -11,11 +11,12 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::nodes::{self, Announcements};
+use crate::objects::Needs;
 use crate::policy::Policy;
 use crate::restarts::Ends;
-use crate::service::Examination;
-use crate::slot::idle_dependencies;
-use crate::{cluster, expiry, problem};
+use crate::service::{Examination, QUOTAS};
+use crate::slot::{Lapses, idle_dependencies};
+use crate::{cluster, data, expiry, problem};
 
 /// Follows the views of one cluster.
 #[derive(Debug, Default)]
@@ -25,6 +26,8 @@ pub struct Survey {
     watched: BTreeMap<ServiceId, Ends>,
     /// The problems that follow from `view` alone.
     timeless: Vec<AlertProblem>,
+    lapses: Lapses,
+    needs: Needs,
     examined: usize,
 }
 
@@ -41,9 +44,20 @@ impl Survey {
             self.watched.entry(id).or_default();
         }
         self.examined = self.watched.len();
+        for change in earlier.tasks.diff(&view.tasks) {
+            match change {
+                DiffItem::Update { old: (_, old), new: (_, new) } => {
+                    self.lapses.note(old, Some(new))
+                }
+                DiffItem::Remove(_, old) => self.lapses.note(old, None),
+                DiffItem::Add(..) => {}
+            }
+        }
+        self.needs.follow(&earlier.resources, &view.resources);
         if earlier.revision != view.revision {
             self.timeless = cluster::of_networks(view).chain(cluster::of_failovers(view)).collect();
             self.timeless.extend(cluster::of_quotas(view).chain(cluster::of_images(view)));
+            self.timeless.extend(self.needs.problems(view).chain(data::of_snapshots(view)));
         }
         let mut all = nodes::problems(view, announced);
         all.extend(cluster::of_channels(&view.alerts).chain(self.timeless.iter().cloned()));
@@ -57,13 +71,14 @@ impl Survey {
             let Some(service) = view.services.get(id).filter(|it| !it.removing) else {
                 return false;
             };
-            let examination = Examination::new(view, service, now);
+            let examination = Examination::new(view, service, &self.lapses, now);
             let problem = examination.problem(ends);
             let is_calm = problem.is_none() && ends.is_empty() && examination.is_settled();
             all.extend(problem);
             !is_calm
         });
         absorb(view, &mut all);
+        absorb_limits(&mut all);
         all
     }
 
@@ -104,5 +119,25 @@ fn absorb(view: &View, all: &mut [AlertProblem]) {
         let dependencies = dependencies.map(|it| AlertTarget::Service(it.id));
         problem.caused_by =
             problem.caused_by.into_iter().chain(dependencies).find(|it| causes.contains(it));
+    }
+}
+
+/// The rules about limits, each with the words in the error of a task that the limit has stopped.
+const LIMITS: [(AlertRule, &str); 3] = [
+    (AlertRule::StorageQuota, QUOTAS[0]),
+    (AlertRule::NamespaceQuota, QUOTAS[1]),
+    (AlertRule::NetworkFull, "no free address"),
+];
+
+/// A limit that stops a task needs no alert of its own: that of the service is more severe, and names the limit.
+fn absorb_limits(all: &mut [AlertProblem]) {
+    for (rule, words) in LIMITS {
+        let stopped = all.iter().filter(|it| {
+            it.rule.is_of_service() && it.caused_by.is_none() && it.cause.contains(words)
+        });
+        let stopped = BTreeMap::from_iter(stopped.map(|it| (it.namespace.clone(), it.target)));
+        for limit in all.iter_mut().filter(|it| it.rule == rule) {
+            limit.caused_by = limit.caused_by.or(stopped.get(&limit.namespace).copied());
+        }
     }
 }

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_alerts::{Fault, MachineFacts, Obstacle, Policy};
+use swarm_alerts::{Fault, MachineFacts, Obstacle, Policy, cluster};
 use swarm_control::node_names::NodeNames;
 use swarm_gate::backend::Traffic;
 use swarm_gate::kubeconfig::IssuedKubeconfig;
 use swarm_gate::remote::checkup_messages::Question;
 use swarm_metrics::machine::open_files;
+use swarm_model::access::OidcSpec;
 use swarm_model::alert::AlertRule;
 use swarm_model::id::NodeId;
 use swarm_model::namespace::Namespace;
-use swarm_model::node::Reachability;
+use swarm_model::node::{Node, Reachability, Role};
 use swarm_model::node_settings::Devices;
 use swarm_model::resources::DEVICE_PREFIX;
 use swarm_model::service::Service;
@@ -24,16 +25,17 @@ use swarm_model::view::View;
 use swarm_net::transport;
 use swarm_network::control::{PeerStatus, Request};
 use swarm_network::floating::Standing;
+use swarm_web::Web;
 use tokio::time::timeout;
 
 use crate::config::NodeConfig;
 use crate::core::Core;
-use crate::doctor::{self, Inputs};
+use crate::doctor::{self, Inputs, peer_clocks};
 use crate::worker::Worker;
 use crate::{network, remote};
 
 /// The rules that a checkup has facts for.
-pub(super) const RULES: [AlertRule; 7] = [
+pub(super) const RULES: [AlertRule; 9] = [
     AlertRule::Doctor,
     AlertRule::Certificate,
     AlertRule::KernelLimit,
@@ -41,9 +43,13 @@ pub(super) const RULES: [AlertRule; 7] = [
     AlertRule::NetworkFault,
     AlertRule::PathBlocked,
     AlertRule::AddressUnheld,
+    AlertRule::SecretExpiring,
+    AlertRule::ProviderFailing,
 ];
 /// How long the leader waits for another node.
 const PATIENCE: Duration = Duration::from_secs(4);
+/// How long a manager waits for the identity provider, as in a login.
+const PROVIDER_PATIENCE: Duration = Duration::from_secs(8);
 
 /// A service, and how many devices of a class its running task has reserved.
 type Reservation = (Namespace, String, String, u64);
@@ -66,13 +72,13 @@ pub(super) async fn run(
     }
     processes.retain(|_| is_on(AlertRule::KernelLimit));
 
-    let (dir, cluster) = (worker.data_dir.clone(), worker.cluster_id);
+    let (dir, cluster_id) = (worker.data_dir.clone(), worker.cluster_id);
     let read = move || {
         let offered = NodeConfig::load(&dir).map(|it| it.offers.devices).unwrap_or_default();
         let files = processes.into_iter().filter_map(|(user, pid)| Some((user, open_files(pid)?)));
         MachineFacts {
             open_files: files.collect(),
-            kubeconfig: IssuedKubeconfig::read(&dir, cluster)
+            kubeconfig: IssuedKubeconfig::read(&dir, cluster_id)
                 .and_then(|it| it.issued_at.zip(it.expires_at)),
             obstacles: missing_devices(&offered, reserved),
             ..MachineFacts::default()
@@ -80,19 +86,41 @@ pub(super) async fn run(
     };
     let mut facts = worker.work.run(read).await;
 
+    let leads = worker.leadership.borrow().is_some();
     if is_on(AlertRule::Doctor) {
-        facts.failed_check = failed_check(worker).await;
+        facts.failed_check = failed_check(worker, view, leads).await;
     }
     if network::is_wanted(worker, view)
         && (is_on(AlertRule::NetworkFault) || is_on(AlertRule::PathBlocked))
     {
         facts.faults = of_networks(worker, view).await;
     }
-    let leads = worker.leadership.borrow().is_some();
     if leads && !view.floating().is_empty() && is_on(AlertRule::AddressUnheld) {
         facts.faults.extend(unheld_address(worker, view).await);
     }
+    let is_manager = view.nodes.get(&worker.id).is_some_and(|it| it.spec.role == Role::Manager);
+    if let Some(spec) = view.cluster.as_ref().and_then(|it| it.spec.oidc.as_deref())
+        && is_manager
+        && is_on(AlertRule::ProviderFailing)
+        && let Err(why) = Box::pin(discover(spec)).await
+    {
+        facts.faults.push(Fault::Provider { issuer: spec.issuer.clone(), why });
+    }
     facts
+}
+
+/// Makes the first request of a login.
+async fn discover(spec: &OidcSpec) -> Result<(), String> {
+    let url = format!("{}/.well-known/openid-configuration", spec.issuer.trim_end_matches('/'));
+    let web = Web::new(&spec.authorities);
+    let answer = timeout(PROVIDER_PATIENCE, web.get(&url, &[], PROVIDER_PATIENCE)).await;
+    let answer = answer.map_err(|_late| "it does not answer")?.map_err(|it| it.to_string())?;
+    let metadata: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    match (answer.status, metadata["issuer"].as_str()) {
+        (200..300, Some(issuer)) if issuer == spec.issuer => Ok(()),
+        (200..300, Some(issuer)) => Err(format!("it calls itself {issuer:?}")),
+        (status, _) => Err(format!("{url} answers {status}, without the expected JSON")),
+    }
 }
 
 /// The services for which too few of the offered devices are left.
@@ -112,7 +140,16 @@ fn missing_devices(
     short.collect()
 }
 
-async fn failed_check(core: &Core) -> Option<[String; 3]> {
+/// The leader also compares the clocks, except with a node that reports a failed check itself.
+async fn failed_check(core: &Core, view: &View, leads: bool) -> Option<[String; 3]> {
+    let is_compared = |node: &Node| {
+        let mut reported = view.alerts.reports.get(&node.id).into_iter().flatten();
+        leads
+            && node.status.reachability == Reachability::Ready
+            && !node.is_metered()
+            && reported.all(|it| it.rule != AlertRule::Doctor)
+    };
+    let peers = Box::pin(peer_clocks::ask_those(core, is_compared)).await;
     let inputs = Inputs {
         data_dir: core.data_dir.clone(),
         listen: core.addr(),
@@ -120,7 +157,7 @@ async fn failed_check(core: &Core) -> Option<[String; 3]> {
         lacks_quorum: false,
         reaches_majority: true,
         now: core.clock.now(),
-        peers: Vec::new(),
+        peers,
         impersonated: core.members.impersonated(),
         rival: crate::recovery::epoch::rival(core),
     };
@@ -137,7 +174,7 @@ async fn of_networks(core: &Core, view: &View) -> Vec<Fault> {
     // Many hosts have IPv6 without using it, and a port that is taken has its own rule.
     let failing = status.problems.iter().filter(|it| !it.starts_with("publish port"));
     let mut all = Vec::from_iter(failing.map(|it| Fault::Networks(format!("cannot {it}"))));
-    if swarm_alerts::cluster::publishes_in_networks(view) {
+    if cluster::publishes_in_networks(view) {
         let closed = network::firewalls::obstacles(core, core.id, Traffic::Networks).await;
         // A long remedy would be cut off.
         let effects = closed.iter().filter_map(|it| it.split(": ").next());
@@ -146,7 +183,9 @@ async fn of_networks(core: &Core, view: &View) -> Vec<Fault> {
 
     let blocked = |peers: &BTreeMap<NodeId, PeerStatus>| {
         let is_direct = |id| matches!(core.transport.path(id), Some(transport::Path::Direct(_)));
-        let blocked = peers.iter().filter(|(id, it)| is_blocked(view, **id, it, is_direct(**id)));
+        let blocked = peers.iter().filter(|(id, it)| {
+            is_blocked(view, **id, it, is_direct(**id)) && cluster::needs_path(view, core.id, **id)
+        });
         Vec::from_iter(blocked.map(|(id, _)| NodeNames::of(view).get(*id).to_string()))
     };
     // An idle path shows its state of long ago.

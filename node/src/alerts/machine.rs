@@ -11,6 +11,7 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
+use super::secrets::Certificates;
 use super::storage::{self, Storage};
 use super::{checkup, table};
 use crate::metrics::part::Metrics;
@@ -27,6 +28,9 @@ pub(super) struct Machine {
     /// The result of the last checkup.
     checked: MachineFacts,
     checked_at: Duration,
+    /// Whether this node has led since its last checkup.
+    has_led: bool,
+    certificates: Certificates,
     storage: Storage,
     measured_at: Option<Duration>,
     /// Whether the last measurement still needs its report.
@@ -45,10 +49,23 @@ impl Machine {
         };
         let is_troubled = known.iter().any(|it| checkup::RULES.contains(&it.rule));
         let pause = policy.interval() * if is_troubled { CHECKUP.1 } else { CHECKUP.0 };
-        if is_troubled && self.checked_at.is_zero() || uptime - self.checked_at >= pause {
+        // A new leader takes over the reports of the old one before their alerts are resolved.
+        let leads = metrics.leadership.borrow().is_some();
+        let takes_over = leads
+            && !self.has_led
+            && view.alerts.firing().any(|it| checkup::RULES.contains(&it.problem.rule));
+        if is_troubled && self.checked_at.is_zero()
+            || takes_over
+            || uptime - self.checked_at >= pause
+        {
             self.checked = Box::pin(checkup::run(metrics, view, &tasks())).await;
-            self.checked_at = uptime;
+            if leads && policy.rule(AlertRule::SecretExpiring, None).enabled {
+                let read = Box::pin(self.certificates.read(metrics, view));
+                self.checked.stored_certificates = read.await;
+            }
+            (self.checked_at, self.has_led) = (uptime, leads);
         }
+        self.has_led &= leads;
         let is_complete = self.storage.collect(uptime);
         if self.measured_at.is_none_or(|it| uptime - it >= policy.interval() * PAUSE) {
             self.measured_at = Some(uptime);

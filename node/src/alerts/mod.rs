@@ -9,7 +9,9 @@ pub(crate) mod part;
 pub(crate) mod quorum;
 mod recipients;
 pub(crate) mod requests;
+mod secrets;
 mod smtp;
+mod starts;
 mod storage;
 mod table;
 mod test_turns;
@@ -28,6 +30,7 @@ pub(crate) async fn run(alerts: Arc<Alerts>) {
         return;
     }
     let work = async {
+        starts::count(&alerts).await;
         let notice = &tokio::sync::watch::Sender::new(quorum::load(&alerts).await);
         tokio::join!(
             quorum::keep(&alerts, notice),

@@ -18,8 +18,8 @@ use crate::membership::sealing;
 
 /// Begins the error of a trial. Other errors are those of deliveries.
 const FAILED: &str = "it has never worked: ";
-/// The number of evaluations between two trials.
-const PAUSE: u32 = 60;
+/// The number of evaluations before a trial: usually, and if all channels have failed theirs.
+const PAUSE: (u32, u32) = (12, 60);
 
 /// Has no timer unless this node leads, and has yet to reach such a channel of the cluster.
 pub(super) async fn run(core: &Core) {
@@ -43,7 +43,9 @@ pub(super) async fn run(core: &Core) {
             continue;
         }
 
-        tokio::time::sleep(swarm_alerts::Policy(&alerts).interval() * PAUSE).await;
+        let is_new = alerts.channels.iter().any(|it| is_due(it, &reached) && it.error.is_empty());
+        let pause = if is_new { PAUSE.0 } else { PAUSE.1 };
+        tokio::time::sleep(swarm_alerts::Policy(&alerts).interval() * pause).await;
         let alerts = views.newest().alerts.clone();
         let due = Vec::from_iter(alerts.channels.iter().filter(|it| is_due(it, &reached)));
         let trials = Vec::from_iter(due.iter().map(|it| Box::pin(try_once(core, it))));

@@ -34,6 +34,7 @@ pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>) {
         swarm_net::tick::sleep(interval).await;
         let (view, uptime, has_quorum) =
             (alerts.consensus.view(), began.elapsed(), quorum::exists(alerts));
+        alerts.problem_source.starts().note(&view, alerts.clock.now());
         if let Some(message) = outage.check(alerts, &view, has_quorum, uptime) {
             notice.send_modify(|it| it.replace(message));
         }

@@ -75,14 +75,13 @@ pub fn problems_of_new_node(data_dir: &Path, now: Timestamp) -> Vec<Finding> {
     findings
 }
 
-/// The first failure among the checks that a daemon repeats for its alerts. They write nothing and call no other
-/// node. Disk space and the certificate have rules of their own.
+/// The first failure among the checks that a daemon repeats for its alerts. They write nothing. Disk space, the
+/// certificate and diverged snapshots have rules of their own.
 pub(crate) fn first_failure(inputs: &Inputs, issued_at: Timestamp) -> Option<Finding> {
     let mut findings = Vec::from_iter(node::check(inputs));
-    findings.extend(clock::check(inputs.now, Some(issued_at), &[]));
+    findings.extend(clock::check(inputs.now, Some(issued_at), &inputs.peers));
     findings.push(kernel::check());
     findings.extend(disk::without_writing(&inputs.data_dir).into_iter().take(1));
-    findings.extend(volumes::check(&inputs.data_dir));
     let failed = findings.into_iter().find(|it| it.verdict == Verdict::Bad);
     failed.or_else(|| impostors::check(&inputs.impersonated))
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use swarm_gate::remote::finding::PeerClock;
 use swarm_model::id::NodeId;
+use swarm_model::node::Node;
 use swarm_model::units::{self, Timestamp};
 use swarm_net::frame;
 use swarm_net::rpc::Method;
@@ -28,9 +29,14 @@ pub(crate) fn serve(core: &Core) -> Bytes {
 /// member's time. The reason is that a member with an expired certificate either has been off for a long time, or
 /// has a clock that has not reached the expiry yet.
 pub(crate) async fn ask(core: &Core) -> Vec<PeerClock> {
+    ask_those(core, |_| true).await
+}
+
+/// Like [`ask`], for the members that `is_asked` accepts.
+pub(crate) async fn ask_those(core: &Core, is_asked: impl Fn(&Node) -> bool) -> Vec<PeerClock> {
     let view = core.consensus.view();
-    let others = view.nodes.values().filter(|node| node.id != core.id);
-    let asked = others.map(|node| async {
+    let others = Vec::from_iter(view.nodes.values().filter(|it| it.id != core.id && is_asked(it)));
+    let asked = others.into_iter().map(|node| async {
         let (sent, began) = (core.clock.now(), Instant::now());
         let answer = core.transport.call(node.id, Method::Clock, Bytes::new(), DEADLINE).await;
         let (took, theirs): (_, Timestamp) = match answer {

@@ -56,7 +56,7 @@ async fn each_trouble_of_sites_and_rollouts_gives_one_message_and_series() -> Re
     site.cluster.node(0).stop().await?;
     let series = hub.shows(scrape, "swarm_sites{state=\"offline\"} 1").await?;
     ensure!(series.contains("swarm_site_last_seen_timestamp_seconds{site=\"a\"} "), "{series}");
-    ensure!(!hub.run("swarm alert ls").await?.contains("site-offline"), "an hour has not passed");
+    ensure!(!hub.run("swarm alert ls").await?.contains("site-offline"), "its time has not passed");
     hub.run("swarm alert rule set site-offline --for 1s").await?;
     told_once(hub, "Site a is offline").await?;
 

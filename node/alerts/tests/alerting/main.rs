@@ -1,5 +1,6 @@
 //! Which messages a cluster sends, with the default settings and hours of virtual time.
 
+mod causes;
 mod formats;
 mod promises;
 mod site;
@@ -285,5 +286,8 @@ fn a_node_reports_the_problems_of_its_machine() {
         "memory-usage certificate doctor logs-lost",
     );
     site.run(660);
-    assert_eq!(site.told(), ["logs-lost cluster", "certificate n1, doctor n1", "memory-usage n1"]);
+    assert_eq!(
+        site.told(),
+        ["logs-lost cluster", "doctor n1", "certificate n1", "memory-usage n1"]
+    );
 }

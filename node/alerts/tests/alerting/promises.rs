@@ -25,7 +25,7 @@ const NODES: [NodeId; 2] = [NODE, NodeId::from_raw(2)];
 
 /// Expects one message about `alert` while the site is as it is, and another after `mend`.
 #[track_caller]
-fn check(site: &mut Site, alert: &str, mend: impl FnOnce(&mut Site)) {
+pub(crate) fn check(site: &mut Site, alert: &str, mend: impl FnOnce(&mut Site)) {
     site.run(3 * 3600);
     assert_eq!(site.told(), [alert]);
     mend(site);
@@ -75,10 +75,10 @@ fn a_job_that_hangs_or_finds_no_node_is_overdue() {
 #[test]
 fn a_job_may_be_slower_than_its_schedule_or_miss_it_while_the_site_is_off() {
     let mut site = Site::new(1);
-    site.life = 500;
+    site.life = 400;
     site.create(job("* * * * *", "skip"));
     site.run(600);
-    site.life = 1400;
+    site.life = 1200;
     site.run(3 * 3600);
     assert_eq!(site.told(), NOTHING);
 
@@ -263,7 +263,7 @@ fn a_namespace_may_declare_its_whole_quota_but_not_more() {
     assert_eq!(found(&mut site), "Namespace shop exceeds its quota");
 }
 
-fn report(site: &mut Site, nodes: &[NodeId], facts: &MachineFacts) {
+pub(crate) fn report(site: &mut Site, nodes: &[NodeId], facts: &MachineFacts) {
     for &id in nodes {
         let name = format!("n{}", id.raw());
         let found = machine_problems(&site.view().alerts, (id, &name), facts, site.now());
@@ -330,6 +330,11 @@ fn each_fault_of_a_machine_gives_one_message() {
         (1, broken(Fault::Networks(text("no nftables"))), "network-fault n1"),
         (2, broken(Fault::Paths { nodes: vec![], port: 1 }), "path-blocked cluster"),
         (1, broken(Fault::Unheld(text("10.0.0.9"))), "address-unheld cluster"),
+        (
+            2,
+            broken(Fault::Provider { issuer: text("a"), why: text("") }),
+            "provider-failing cluster",
+        ),
         (1, MachineFacts { open_files, ..none() }, "kernel-limit n1"),
         (1, MachineFacts { kubeconfig, ..none() }, "certificate n1"),
     ] {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_alerts::{Announcements, Engine, Survey};
+use swarm_alerts::{Announcements, Engine, Starts, Survey};
 use swarm_control::{Scope, reconcile};
 use swarm_model::alert::{
     AlertChannel, AlertEdit, AlertMessage, AlertProblem, Alerts, ChannelKind,
@@ -41,6 +41,7 @@ pub(crate) struct Site {
     pub(crate) leader: (Survey, Engine),
     pub(crate) problems: Vec<AlertProblem>,
     pub(crate) announced: Announcements,
+    pub(crate) starts: Starts,
     /// How many seconds a program needs to start.
     pub(crate) start: u64,
     /// After how many seconds the programs `bad`, `oom` and `done` end.
@@ -89,8 +90,18 @@ impl Site {
             alerts: Arc::new(Alerts { channels: channels(channel), ..Alerts::default() }),
             ..View::default()
         });
-        let (uptime, leader, problems, announced) = Default::default();
-        Self { machine, ids: Ids(100), uptime, leader, problems, announced, start: 0, life: 0 }
+        let (uptime, leader, problems, announced, starts) = Default::default();
+        Self {
+            machine,
+            ids: Ids(100),
+            uptime,
+            leader,
+            problems,
+            announced,
+            starts,
+            start: 0,
+            life: 0,
+        }
     }
 
     pub(crate) fn view(&self) -> &View {
@@ -166,6 +177,8 @@ impl Site {
             reports.into_iter().for_each(|op| self.apply(op));
             let view = Arc::new(self.view().clone());
             self.problems = self.leader.0.problems(&view, &self.announced, now);
+            self.starts.note(&view, now);
+            self.problems.extend(self.starts.problems(&view, now));
             has_problem |= !self.problems.is_empty();
             if let Some(step) = self.leader.1.step(&view.alerts, &self.problems, now, self.uptime) {
                 self.edit(AlertEdit::Step(step));

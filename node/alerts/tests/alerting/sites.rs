@@ -31,7 +31,8 @@ fn summaries(hub: &Site) -> Vec<&str> {
 #[test]
 fn silent_sites_share_one_message_and_flapping_sites_cause_no_write() {
     let mut hub = Site::new(1);
-    assert_eq!(run(&mut hub, 120, 59 * MINUTE, |_| 10_000), 0, "each returns within the hour");
+    assert_eq!(run(&mut hub, 120, 4 * MINUTE, |_| 10_000), 0, "each returns after a reboot");
+    hub.change_leader();
     assert_eq!(run(&mut hub, 5, HOUR, |_| 10_000), 0, "a hub that was off waits for their calls");
     assert_eq!(run(&mut hub, 5, HOUR, |_| 10_000), 2);
     hub.change_leader();
@@ -39,6 +40,14 @@ fn silent_sites_share_one_message_and_flapping_sites_cause_no_write() {
     assert_eq!(summaries(&hub), ["10000 sites are offline"]);
     run(&mut hub, 10, HOUR, |_| 0);
     assert_eq!(hub.told(), ["site-offline cluster", "-site-offline cluster"]);
+}
+
+#[test]
+fn a_site_is_told_as_soon_as_it_has_been_offline_for_five_minutes() {
+    let mut hub = Site::new(1);
+    run(&mut hub, 60, HOUR, |_| 0);
+    run(&mut hub, 2, 5 * MINUTE, |_| 1);
+    assert_eq!(summaries(&hub), ["Site shop is offline"]);
 }
 
 #[test]

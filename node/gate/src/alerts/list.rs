@@ -35,6 +35,9 @@ pub fn problems(
         let cause = status::of(view, around.voters).broken_promise();
         all.extend(cause.as_deref().map(cluster::stays_locked));
     }
-    all.extend(around.source.into_iter().flat_map(|it| it.problems(&view.alerts)));
+    if let Some(source) = around.source {
+        all.extend(source.problems(&view.alerts));
+        all.extend(source.starts().problems(view, now));
+    }
     all
 }

@@ -1,10 +1,10 @@
-//! What a view does not show: the problems of sites and fleets, which a crate above this one finds, and how long
-//! each problem has lasted.
+//! What a view does not show: the problems of sites and fleets, which a crate above this one finds, how long
+//! each problem has lasted, and when the daemons have started.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use swarm_alerts::Policy;
+use swarm_alerts::{Policy, Starts};
 use swarm_model::alert::{AlertKey, AlertProblem, Alerts};
 use swarm_model::units::Timestamp;
 
@@ -19,9 +19,15 @@ pub struct ProblemSource {
     recovering: Mutex<BTreeSet<AlertKey>>,
     /// When this node first found each problem of its last evaluation.
     onsets: Mutex<BTreeMap<AlertKey, Timestamp>>,
+    starts: Mutex<Starts>,
 }
 
 impl ProblemSource {
+    /// The starts that this node has seen.
+    pub fn starts(&self) -> MutexGuard<'_, Starts> {
+        self.starts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Makes each evaluation and each list call `find`, until the caller drops it.
     pub fn set(&self, find: &Arc<FindProblems>) {
         *self.find.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::downgrade(find));

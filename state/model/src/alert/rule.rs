@@ -89,31 +89,31 @@ rules! {
     DiskFilling     "disk-filling"     Machine Warning  600 Some(24);
     MemoryUsage     "memory-usage"     Machine Warning  600 Some(95);
     Certificate     "certificate"      Machine Warning  300 None;
-    Doctor          "doctor"           Machine Warning  300 None;
+    Doctor          "doctor"           Machine Warning  120 None;
     LogsLost        "logs-lost"        Machines Warning  0   None;
     BackupFailed    "backup-failed"    Cluster Warning  0   None;
     BackupOverdue   "backup-overdue"   Cluster Warning  0   Some(8);
     RolloutHalted   "rollout-halted"   Cluster Critical 0   None;
-    SiteOffline     "site-offline"     Cluster Warning  3600 Some(1);
+    SiteOffline     "site-offline"     Cluster Warning  300 Some(1);
     SiteCloned      "site-cloned"      Cluster Critical 0   None;
     HubRestored     "hub-restored"     Cluster Warning  0   None;
     ReleaseFailed   "release-failed"   Cluster Warning  0   None;
     FleetUnhealthy  "fleet-unhealthy"  Cluster Critical 60  None;
     Crashes         "crashes"          Service Warning  0   Some(5);
-    JobOverdue      "job-overdue"      Service Warning  600 None;
-    StorageQuota    "storage-quota"    Machine Warning  300 Some(90);
+    JobOverdue      "job-overdue"      Service Warning  120 None;
+    StorageQuota    "storage-quota"    Machine Warning  120 Some(90);
     KernelLimit     "kernel-limit"     Machine Warning  300 Some(90);
-    PortTaken       "port-taken"       Machine Warning  300 None;
+    PortTaken       "port-taken"       Machine Warning  60  None;
     Quarantine      "quarantine"       Machine Warning  300 None;
-    SinkFailing     "sink-failing"     Machines Warning 600 None;
-    CannotRestart   "cannot-restart"   Machines Warning 600 None;
-    ChannelFailing  "channel-failing"  Cluster Warning  600 None;
+    SinkFailing     "sink-failing"     Machines Warning 300 None;
+    CannotRestart   "cannot-restart"   Machines Warning 120 None;
+    ChannelFailing  "channel-failing"  Cluster Warning  300 None;
     NetworkFull     "network-full"     Cluster Warning  300 Some(90);
-    NoFailover      "no-failover"      Cluster Warning  600 None;
-    StaysLocked     "stays-locked"     Cluster Warning  600 None;
+    NoFailover      "no-failover"      Cluster Warning  300 None;
+    StaysLocked     "stays-locked"     Cluster Warning  300 None;
     SiteCritical    "site-critical"    Cluster Critical 60  None;
     SiteWarning     "site-warning"     Cluster Warning  60  None;
-    FleetEmpty      "fleet-empty"      Cluster Warning  3600 None;
+    FleetEmpty      "fleet-empty"      Cluster Warning  600 None;
     DiskFault       "disk-fault"       Machine Critical 60  None;
     ShareFault      "share-fault"      Machines Critical 120 None;
     NetworkFault    "network-fault"    Machine Warning  120 None;
@@ -121,7 +121,11 @@ rules! {
     AddressUnheld   "address-unheld"   Machines Critical 120 None;
     ImageLost       "image-lost"       Cluster Warning  300 None;
     TokenExpiring   "token-expiring"   Cluster Warning  0   Some(7);
-    NamespaceQuota  "namespace-quota"  Cluster Warning  300 Some(90);
+    NamespaceQuota  "namespace-quota"  Cluster Warning  120 Some(90);
+    SecretExpiring  "secret-expiring"  Machines Warning 0   Some(14);
+    ProviderFailing "provider-failing" Machines Warning 180 None;
+    ObjectPending   "object-pending"   Cluster Warning  300 None;
+    DataDiverged    "data-diverged"    Cluster Warning  0   None;
 }
 
 impl AlertRule {

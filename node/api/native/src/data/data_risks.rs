@@ -1,16 +1,13 @@
-//! Finds the data that have no backup, those on a node that is down, and the writes that have left a service.
+//! Finds the data that have no backup, and those on a node that is down.
 
 use std::collections::BTreeSet;
 
 use swarm_control::backups::standing;
-use swarm_data::copies::Copies;
 use swarm_data::data_set::DataSet;
-use swarm_data::divergence::is_diverged;
 use swarm_data::holders::{self, host, is_in_transfer, is_lost};
 use swarm_data::{defaults, folders, volume_users};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
-use swarm_model::object::Object;
 use swarm_model::view::View;
 
 use crate::types::{Risk, RiskKind};
@@ -20,10 +17,6 @@ const NAMES_MAX: usize = 5;
 
 pub(crate) fn all(view: &View) -> Vec<Risk> {
     let mut risks = Vec::new();
-    for volume in view.objects_of(Kind::Volume) {
-        let messages = diverged(view, volume).into_iter();
-        risks.extend(messages.map(|message| risk(volume.spec.name().as_str(), message)));
-    }
     for id in view.backups.keys() {
         let mut nodes = view.volume_data.get(id).into_iter().flat_map(|it| it.nodes.keys());
         risks.extend(
@@ -38,26 +31,6 @@ pub(crate) fn all(view: &View) -> Vec<Risk> {
 
 fn risk(subject: &str, message: String) -> Risk {
     Risk { kind: RiskKind::UnkeptData, subject: subject.to_owned(), message }
-}
-
-fn diverged(view: &View, volume: &Object) -> Vec<String> {
-    let (name, swarm, mut messages) =
-        (volume.spec.name(), volume.spec.namespace().command(), Vec::new());
-    for (node, copies) in
-        Copies::all(view, volume.id).into_iter().filter(|(it, _)| view.nodes.contains_key(it))
-    {
-        for (snapshot, _) in
-            copies.snapshots.iter().filter(|(name, kind)| is_diverged(view, volume.id, name, *kind))
-        {
-            messages.push(format!(
-                "snapshot {snapshot} on {} may have writes that volume {name} lacks: look at them with `{swarm} \
-                 volume restore {name} --from {snapshot} --into NEW`, and then run `{swarm} volume snapshot \
-                 --rm {snapshot} {name}`",
-                host(view, node)
-            ));
-        }
-    }
-    messages
 }
 
 /// What keeps a volume with backups on `node` if that is lost.

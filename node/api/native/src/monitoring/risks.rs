@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_control::node_names::NodeNames;
-use swarm_control::{loss_remedy, task_name};
-use swarm_data::lost_data;
+use swarm_control::task_name;
 use swarm_distribution::familiar;
 use swarm_model::alert::{AlertProblem, AlertRule};
 use swarm_model::companion;
@@ -49,13 +48,15 @@ fn single_voter(view: &View) -> Option<Risk> {
 
 /// The broken promises that version 0.12 has shown as risks.
 fn of_problem(problem: &AlertProblem) -> Option<Risk> {
-    let AlertProblem { rule, name, cause, caused_by, .. } = problem;
+    let AlertProblem { rule, name, cause, caused_by, next_step, .. } = problem;
     let (kind, subject, message) = if *rule == AlertRule::ImageLost {
         (RiskKind::LostImage, familiar(name), format!("image {} is {cause}", familiar(name)))
     } else if *rule == AlertRule::StaysLocked {
         (RiskKind::StaysLocked, "autolock".to_owned(), format!("{cause}: see `swarm autolock`"))
     } else if *rule == AlertRule::NoFailover && caused_by.is_none() {
         (RiskKind::UnkeptData, name.clone(), cause.clone())
+    } else if *rule == AlertRule::DataDiverged {
+        (RiskKind::UnkeptData, name.clone(), format!("{cause}: {next_step}"))
     } else {
         return None;
     };
@@ -66,10 +67,8 @@ fn lost(view: &View) -> Vec<Risk> {
     let mut risks = Vec::new();
     for task in view.tasks.values().filter(|task| task.is_active()) {
         let Some(service) = view.services.get(&task.service) else { continue };
-        for loss in lost_data::of_task(view, service, task) {
-            let (subject, remedy) =
-                (task_name(view, task), loss_remedy(view, loss.data, loss.name, service));
-            let message = format!("{subject} waits for the lost data of {}: {remedy}", loss.name);
+        for (what, remedy) in swarm_alerts::data::losses(view, service, task) {
+            let (subject, message) = (task_name(view, task), format!("{what}: {remedy}"));
             risks.push(Risk { kind: RiskKind::LostData, subject, message });
         }
     }
