@@ -153,6 +153,15 @@ impl Draft {
         }
     }
 
+    /// Takes nodes out of a run of `service`.
+    pub(crate) fn narrow_run(&mut self, service: &Service, run: u64, without: Vec<NodeId>) {
+        if self.is_full() {
+            self.leave(service.id);
+        } else {
+            self.changes.push(Change::NarrowRun { service: service.id, run, without });
+        }
+    }
+
     /// Marks `task` as orphaned.
     pub(crate) fn orphan(&mut self, task: &Task, reason: &str) {
         let (task_id, version) = (task.id, task.meta.version);

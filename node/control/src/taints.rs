@@ -20,19 +20,32 @@ pub(crate) fn untolerated<'a>(template: &TaskTemplate, node: &'a Node) -> Option
 
 /// The effect of the taints of `node` on a task of `service` that is created from `template`.
 ///
-/// Standalone containers ignore taints, because they belong to their node. Global jobs ignore taints too. The
-/// state machine chooses the nodes for a global job's run without checking taints, so the run would otherwise wait
-/// forever for a tainted node.
+/// Standalone containers ignore taints, because they belong to their node. A task of a global job is never
+/// replaced because of a taint: its node leaves the run instead.
 pub(crate) fn effect(service: &Service, template: &TaskTemplate, node: &Node) -> Option<Effect> {
     let taint = untolerated(template, node)?;
     let is_global_job = matches!(service.spec.mode, ServiceMode::GlobalJob {});
     (!is_global_job && template.standalone().is_none()).then_some(taint.effect)
 }
 
+/// Whether nodes can leave the run of a global job. Older members cannot read that decision.
+pub(crate) fn can_narrow_runs(view: &View) -> bool {
+    view.all_run("0.13.0")
+}
+
+/// The effect of the taints of `node` on a new task of `service`. A global job ignores taints while its runs
+/// cannot be narrowed, because they would wait for the tainted nodes.
+pub(crate) fn effect_on_new(view: &View, service: &Service, node: &Node) -> Option<Effect> {
+    if service.spec.mode != (ServiceMode::GlobalJob {}) {
+        return effect(service, &service.template, node);
+    }
+    untolerated(&service.template, node).filter(|_| can_narrow_runs(view)).map(|it| it.effect)
+}
+
 /// Whether the taints of `node` allow a new task of `service`.
 /// A node outside of the namespace's fence counts as tainted, and so does one without root for a container.
 pub fn admits(view: &View, service: &Service, node: &Node) -> bool {
-    effect(service, &service.template, node) < Some(Effect::NoSchedule)
+    effect_on_new(view, service, node) < Some(Effect::NoSchedule)
         && view.namespaces.fence_of(service).check(node).is_ok()
         && !(lacks_root(service, node) && has_node_with_root(view, service))
 }

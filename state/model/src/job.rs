@@ -36,11 +36,14 @@ pub struct JobPolicy {
     /// schedule stops its tasks, but keeps the progress of its run.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub suspend: bool,
+    /// Whether `''` in a constraint of a global job is the empty value. The node sets it when it stores the spec.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub empty_values: bool,
 }
 
 impl Default for JobPolicy {
     fn default() -> Self {
-        Self { deadline_ms: None, keep_runs: 10, suspend: false }
+        Self { deadline_ms: None, keep_runs: 10, suspend: false, empty_values: false }
     }
 }
 

@@ -33,8 +33,8 @@ impl ServiceSpec {
         self.task_template.runtime.program_mut().references_mut().for_each(complete);
         self.task_template.settle_ingress();
         self.prune_ipv4_only_ports();
+        self.note_empty_values();
         self.validate()?;
-        self.check_empty_values()?;
         for container in self.task_template.containers() {
             self.task_template.check_targets(&container)?;
         }
@@ -65,20 +65,12 @@ impl ServiceSpec {
         self.ipv4_only_ports = ports;
     }
 
-    /// Refuses a global job that has an empty value in a constraint. Every replica computes the nodes for a global
-    /// job's run by itself. Version 0.1.0 does not support empty values, so replicas of different versions could
-    /// compute different nodes.
-    fn check_empty_values(&self) -> Result<(), SpecError> {
+    /// Marks a global job that has an empty value in a constraint. Every replica computes the nodes of a run by
+    /// itself, and older versions read `''` as text. The mark keeps the spec from them.
+    fn note_empty_values(&mut self) {
         let rules = &self.task_template.placement.constraints;
-        match rules.iter().find(|rule| rule.asks_for_empty()) {
-            Some(rule) if self.mode == (ServiceMode::GlobalJob {}) => {
-                let reason = format!(
-                    "{rule}: global jobs do not support constraints on labels without a value"
-                );
-                Err(SpecError::new("TaskTemplate.Placement.Constraints", reason))
-            }
-            Some(_) | None => Ok(()),
-        }
+        self.job.empty_values = self.mode == (ServiceMode::GlobalJob {})
+            && rules.iter().any(|rule| rule.asks_for_empty());
     }
 }
 
@@ -179,18 +171,17 @@ mod tests {
     }
 
     #[test]
-    fn global_jobs_cannot_compare_with_an_empty_value() {
-        let asks = |mode| {
+    fn only_a_global_job_with_an_empty_value_needs_the_newest_format() {
+        let is_newer = |mode, rule: &str| {
             let mut spec = ServiceSpec { mode, ..sample::job() };
             spec.schedule = None;
-            spec.task_template.placement.constraints =
-                vec!["node.labels.ssd==''".parse().expect("a rule")];
-            spec.declared().map_err(|error| error.to_string())
+            spec.task_template.placement.constraints = vec![rule.parse().expect("a rule")];
+            let spec = spec.declared().expect("is valid");
+            crate::encoding::beyond(crate::encoding::Format::Thirteenth, &spec).is_some()
         };
-        assert!(
-            asks(ServiceMode::GlobalJob {}).is_err_and(|it| it.contains("node.labels.ssd==''"))
-        );
+        assert!(is_newer(ServiceMode::GlobalJob {}, "node.labels.ssd==''"));
+        assert!(!is_newer(ServiceMode::GlobalJob {}, "node.labels.ssd==yes"));
         let job = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 };
-        assert_eq!(asks(job).map(drop), Ok(()));
+        assert!(!is_newer(job, "node.labels.ssd==''"));
     }
 }

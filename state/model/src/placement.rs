@@ -259,8 +259,7 @@ impl Constraint {
     }
 
     /// The same as [`Self::allows_answer`], but `''` and `""` are ordinary text instead of the empty value. The
-    /// state machine uses this function, because all replicas must get the same result, and version 0.1.0 does not
-    /// support empty values.
+    /// state machine reads a global job's rules in this way if version 0.1.0 has stored them.
     pub fn allows_literally(&self, answer: Option<&str>) -> bool {
         answer.map_or(self.comparison == Comparison::NotEqual, |actual| {
             self.comparison.holds(&self.attribute, actual, &self.value)

@@ -163,6 +163,16 @@ pub enum Change {
         /// The step.
         step: ScaleStep,
     },
+    /// Takes nodes out of an active run of a global job, except those on which it has succeeded. Refused if no
+    /// node would remain.
+    NarrowRun {
+        /// The job.
+        service: ServiceId,
+        /// The run's number.
+        run: u64,
+        /// The nodes that do not admit the job's tasks.
+        without: Vec<NodeId>,
+    },
 }
 
 /// The result of one `reconcile`.

@@ -100,6 +100,9 @@ impl Change<'_> {
             Decision::EndRun { service, run, phase } => {
                 self.end_run(plan.base, *service, *run, phase)
             }
+            Decision::NarrowRun { service, run, without } => {
+                self.narrow_run(*service, *run, without)
+            }
         }
     }
 

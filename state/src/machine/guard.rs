@@ -8,7 +8,7 @@
 //! `View::intent` holds the revision of the newest change that makes views outdated. The field stays zero until
 //! the first command that uses `if_revision`, because snapshots written by older releases do not contain it. If
 //! the field were set from the start, a replica restored from such a snapshot would decide differently from the
-//! other replicas.
+//! other replicas. The leader therefore begins with such a command.
 
 use swarm_model::autoscale::ScaleStep;
 use swarm_model::command::{Command, Op};
@@ -81,6 +81,7 @@ impl Change<'_> {
             | Decision::Yield { .. }
             | Decision::Fire { .. }
             | Decision::Scale { step: ScaleStep::Low { .. } | ScaleStep::Needed, .. }
+            | Decision::NarrowRun { .. }
             | Decision::EndRun { .. } => false,
         }
     }

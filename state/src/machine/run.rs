@@ -162,11 +162,52 @@ impl Change<'_> {
             node.takes_tasks()
                 && self.view.namespaces.fence_of(service).check(node).is_ok()
                 && node.description.resources.covers(reserved)
-                && constraints.iter().all(|constraint| {
-                    constraint.allows_literally(constraint.attribute.of(node).as_deref())
+                && constraints.iter().all(|rule| match service.spec.job.empty_values {
+                    true => rule.allows(node),
+                    false => rule.allows_literally(rule.attribute.of(node).as_deref()),
                 })
         };
         self.view.nodes.values().filter(fits).map(|node| node.id).collect()
+    }
+
+    /// See [`swarm_model::plan::Change::NarrowRun`]. The remaining slots get new numbers.
+    pub(super) fn narrow_run(&mut self, id: ServiceId, run: u64, without: &[NodeId]) -> Option<()> {
+        let old = self.view.runs.get(&(id, run)).filter(|run| run.is_active())?;
+        let (succeeded, failed, slot_failures) = Default::default();
+        let mut run = Run {
+            nodes: Vec::new(),
+            completions: 0,
+            succeeded,
+            failed,
+            slot_failures,
+            ..Run::clone(old)
+        };
+        for (index, node) in (1..).zip(&old.nodes) {
+            if without.contains(node) && !old.succeeded.contains(index) {
+                continue;
+            }
+            run.nodes.push(*node);
+            run.completions += 1;
+            for (was, is) in [(&old.succeeded, &mut run.succeeded), (&old.failed, &mut run.failed)]
+            {
+                if was.contains(index) {
+                    is.insert(run.completions);
+                }
+            }
+            if let Some(failures) = old.slot_failures.get(&index) {
+                run.slot_failures.insert(run.completions, *failures);
+            }
+        }
+        if run.nodes.is_empty() {
+            return None;
+        }
+        if run.succeeded.count() == run.completions {
+            self.finish(run, RunPhase::Complete);
+        } else {
+            self.emit_run(&run);
+            self.view.runs.insert((id, run.number), Arc::new(run));
+        }
+        Some(())
     }
 
     /// Ends a run, following a decision that the leader made at revision `base`. Returns `None` if the run has

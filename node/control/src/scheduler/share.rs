@@ -85,7 +85,7 @@ pub(super) fn shares(
         }
     }
     for &at in nodes.tainted() {
-        shares[at].taint = taints::effect(service, &service.template, nodes.at(at).node);
+        shares[at].taint = taints::effect_on_new(facts.view, service, nodes.at(at).node);
     }
     if service.template.runtime.container().is_some() && has_node_with_root(facts.view, service) {
         nodes.rootless().iter().for_each(|at| shares[*at].lacks_root = true);

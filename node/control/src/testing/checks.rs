@@ -38,6 +38,7 @@ impl Cluster {
                 | Change::Yield { .. }
                 | Change::Update { .. }
                 | Change::EndRun { .. }
+                | Change::NarrowRun { .. }
                 | Change::Fire { .. }
                 | Change::Scale { .. }
                 | Change::DeleteService { .. } => continue,

@@ -186,6 +186,7 @@ proptest! {
                 | Change::Yield { task, .. }
                 | Change::RemoveTask { task, .. } => (*task, None),
                 Change::DeleteService { .. } | Change::Update { .. } | Change::EndRun { .. }
+                | Change::NarrowRun { .. }
                 | Change::Fire { .. }
                 | Change::Scale { .. } => continue,
             };

@@ -654,6 +654,7 @@ fn service_of(view: &View, change: &Change) -> Option<ServiceId> {
         | Change::RemoveTask { task, .. } => view.tasks.get(task).map(|task| task.service),
         Change::Update { service, .. }
         | Change::EndRun { service, .. }
+        | Change::NarrowRun { service, .. }
         | Change::Fire { service, .. }
         | Change::Scale { service, .. }
         | Change::DeleteService { service, .. } => Some(*service),

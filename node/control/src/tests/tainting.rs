@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::labels::Labelled as _;
+use swarm_model::node::ROOTLESS_LABEL;
 use swarm_model::released_labels::{Field as _, TAINT_PREFIX};
 use swarm_model::runtime::RuntimeSpec;
+use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::taint::{Taints, Tolerations};
 use swarm_model::task_template::TaskTemplate;
 
@@ -124,4 +127,94 @@ fn prefer_no_schedule_makes_a_node_the_last_choice() {
     cluster.scale(web, 4);
     cluster.settle();
     assert_eq!(cluster.running_on(web, node), 1);
+}
+
+fn global_spec(name: &str, template: TaskTemplate) -> ServiceSpec {
+    let name = name.parse().expect("a name");
+    ServiceSpec::new(name, ServiceMode::GlobalJob {}, template).declared().expect("is valid")
+}
+
+fn global_job(cluster: &mut Cluster, name: &str, template: TaskTemplate) -> ServiceId {
+    let id = cluster.create(global_spec(name, template));
+    cluster.settle_now();
+    id
+}
+
+/// The phase of the newest run, and the positions of its nodes in the cluster.
+fn outcome(cluster: &Cluster, id: ServiceId) -> (&'static str, Vec<usize>) {
+    let run = cluster.run(id);
+    let nodes = (0..cluster.nodes.len()).filter(|at| run.nodes.contains(&cluster.nodes[*at]));
+    (run.phase.word(), nodes.collect())
+}
+
+#[test]
+fn a_global_job_runs_only_on_the_nodes_whose_taints_it_tolerates() {
+    let mut cluster = Cluster::new(3);
+    let nodes = cluster.nodes.clone();
+    taint(&mut cluster, nodes[1], "big:NoSchedule");
+    taint(&mut cluster, nodes[2], "big:PreferNoSchedule");
+    let plain = global_job(&mut cluster, "plain", template("once"));
+    assert_eq!(outcome(&cluster, plain), ("complete", vec![0, 2]));
+    assert!(cluster.view().tasks_of(plain).all(|it| it.node != Some(nodes[1])));
+    let driver = global_job(&mut cluster, "driver", tolerating("gpu"));
+    assert_eq!(cluster.active(driver).len(), 3);
+
+    nodes.iter().for_each(|node| taint(&mut cluster, *node, "big:NoSchedule"));
+    let nowhere = global_job(&mut cluster, "nowhere", template("once"));
+    assert!(cluster.run(nowhere).phase.reason().starts_with("none of its nodes admits"));
+    cluster.keep_an_old_member();
+    let mixed = global_job(&mut cluster, "mixed", template("once"));
+    assert_eq!(outcome(&cluster, mixed), ("complete", vec![0, 1, 2]));
+}
+
+#[test]
+fn only_no_execute_takes_a_node_with_a_task_out_of_a_run() {
+    let mut cluster = Cluster::new(3);
+    let (nodes, id) = (cluster.nodes.clone(), global_job(&mut cluster, "long", template("ok")));
+    taint(&mut cluster, nodes[0], "big:NoExecute");
+    taint(&mut cluster, nodes[1], "big:NoSchedule");
+    cluster.settle_now();
+    assert_eq!((outcome(&cluster, id), cluster.active(id).len()), (("active", vec![1, 2]), 2));
+}
+
+#[test]
+fn a_narrowed_run_keeps_its_successes() {
+    let mut cluster = Cluster::new(3);
+    let first = *cluster.nodes.iter().min().expect("has nodes");
+    let id = cluster.create(global_spec("job", template("once")));
+    cluster.drain(first);
+    cluster.settle_now();
+    assert_eq!((cluster.run(id).is_active(), cluster.run(id).succeeded.count()), (true, 2));
+    taint(&mut cluster, first, "big:NoSchedule");
+    cluster.settle_now();
+    let run = cluster.run(id);
+    assert_eq!((run.phase.word(), run.completions), ("complete", 2));
+    assert_eq!(run.succeeded.pairs(), [(1, 2)]);
+}
+
+#[test]
+fn a_global_job_of_containers_leaves_out_the_nodes_without_root() {
+    let mut cluster = Cluster::new(2);
+    let node = cluster.view().nodes[&cluster.nodes[1]].clone();
+    let (mut description, addr) = (node.description.clone(), node.status.addr.clone());
+    description.labels.insert(ROOTLESS_LABEL.to_owned(), "true".to_owned());
+    let incarnation = node.status.incarnation;
+    let describe = Op::DescribeNode { id: node.id, incarnation, description, addr };
+    cluster.apply(describe).expect("the node is known");
+    let containers = global_job(&mut cluster, "containers", tolerating("gpu"));
+    assert_eq!(outcome(&cluster, containers), ("active", vec![0]));
+    let processes = global_job(&mut cluster, "processes", template("once"));
+    assert_eq!(outcome(&cluster, processes), ("complete", vec![0, 1]));
+}
+
+#[test]
+fn a_global_job_selects_nodes_by_a_label_without_a_value() {
+    let mut cluster = Cluster::new(2);
+    cluster.update_node(cluster.nodes[1], |it| drop(it.labels.insert("ssd".into(), String::new())));
+    for (name, rule, at) in [("with", "node.labels.ssd==''", 1), ("no", "node.labels.ssd!=''", 0)] {
+        let mut template = template("once");
+        template.placement.constraints.push(rule.parse().expect("a rule"));
+        let id = global_job(&mut cluster, name, template);
+        assert_eq!(outcome(&cluster, id), ("complete", vec![at]), "{rule}");
+    }
 }

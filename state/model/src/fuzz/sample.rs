@@ -219,7 +219,7 @@ pub fn service(mode: ServiceMode) -> ServiceSpec {
 pub fn job() -> ServiceSpec {
     let mode = ServiceMode::ReplicatedJob { completions: 3, max_concurrent: 2 };
     let name = "batch".parse().expect("a valid name");
-    let job = JobPolicy { deadline_ms: Some(60_000), keep_runs: 5, suspend: false };
+    let job = JobPolicy { deadline_ms: Some(60_000), keep_runs: 5, ..JobPolicy::default() };
     let update = UpdatePolicy::default();
     let schedule = ScheduleSpec {
         cron: "*/5 9-17 1,15 * mon-fri".parse().expect("a valid schedule"),

@@ -7,6 +7,7 @@
 mod attempt;
 mod end;
 mod history;
+mod narrow;
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,8 +45,8 @@ type Occupied<'t, 'a> = (Slot, &'t [&'a Task]);
 /// Decides which tasks and runs of a job start, stop or are removed. A *round* is one call of `reconcile`.
 pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
     let view = round.facts.view;
-    if fire(round) {
-        // The new run is visible in the next round, which follows at once.
+    if fire(round) || narrow::narrow(round) {
+        // The new or changed run is visible in the next round, which follows at once.
         return;
     }
     let known: BTreeMap<u64, &Run> =
