@@ -89,3 +89,15 @@ async fn an_outdated_plan_is_refused_and_changes_nothing() -> Result<()> {
     make(&apply).await?.ok()?;
     fails(&make(&apply).await?, 4, "run `swarm plan` again")
 }
+
+#[test]
+async fn the_first_guard_of_a_cluster_notices_a_service_that_is_gone_again() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let create =
+        |name| format!("service create -d --name {name} --runtime process -- /bin/sleep 999");
+    swarm(&cluster, 0, &create("web")).await?.ok()?;
+    let (_, apply) = plan(&cluster, 0, "service scale web=2").await?;
+    swarm(&cluster, 0, &create("brief")).await?.ok()?;
+    swarm(&cluster, 0, "service rm brief").await?.ok()?;
+    fails(&make(&apply).await?, 4, "run `swarm plan` again")
+}

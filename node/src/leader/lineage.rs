@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_model::command::Op;
+use swarm_model::command::{Command, Op};
+use swarm_model::meta::Revision;
 use swarm_model::view::View;
 use swarm_raft::Error;
 use swarm_state::readers::{SETTLED, all_read};
@@ -55,9 +56,19 @@ async fn is_due(core: &Core) -> bool {
 
 /// Adds a mark.
 ///
+/// The state notes removals for `--if-revision` only from the first guarded command on, so a mark is guarded until
+/// then. A guard that is refused has the same effect.
+///
 /// # Errors
 /// When the mark was not committed.
 pub(crate) async fn mark(core: &Core) -> Result<(), Error> {
     let mark = u64::try_from(core.draw() >> 64).unwrap_or_default();
-    core.consensus.propose(&core.own_command(Op::MarkLineage { mark })).await.map(drop)
+    let (view, command) = (core.consensus.view(), core.own_command(Op::MarkLineage { mark }));
+    if view.intent == Revision(0) {
+        let guarded = Command { if_revision: Some(view.revision), ..command.clone() };
+        if core.consensus.propose(&guarded).await?.outcome.is_ok() {
+            return Ok(());
+        }
+    }
+    core.consensus.propose(&command).await.map(drop)
 }
