@@ -69,7 +69,9 @@ pub use registry::{Credentials, Fence, Login, Mirrors, OnRetry, RegistrySettings
 pub use scrub::{Damage, Scrub, Scrubbed};
 #[cfg(any(test, feature = "testing"))]
 pub use signatures::FUZZ_TARGETS;
-pub use signatures::{Distrust, SIGNATURES_BYTES_MAX, image_pattern, keys_for};
+pub use signatures::{
+    Distrust, SIGNATURES_BYTES_MAX, image_pattern, keys_for, signature_repository,
+};
 pub use store::Lease;
 pub use tasks::{InUse, Tasks};
 pub use usage::{ImageUsage, Usage};

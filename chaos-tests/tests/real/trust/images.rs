@@ -201,3 +201,22 @@ async fn a_node_needs_nobody(it: &mut Shop) -> Result<()> {
     it.place.cluster.node(2).restart()?;
     it.place.shows("echo =$(swarm service logs all | grep -c began)", "=2").await.map(drop)
 }
+
+#[test(needs(SITE, NFT, COSIGN))]
+async fn signatures_may_be_in_another_repository() -> Result<()> {
+    let it = Shop::start(&COSIGN.path()).await?;
+    it.run(
+        "cosign generate-key-pair; swarm trust add cosign.pub --images $R/app
+        # For this repository, cosign accepts plain HTTP only on the loopback address.
+        export COSIGN_REPOSITORY=localhost:5000/shop/signatures
+        sign cosign bundle; sign cosign old --new-bundle-format=false",
+    )
+    .await?;
+    it.fails("create --name bundle $R/app:bundle app", UNSIGNED).await?;
+    it.run("swarm trust add cosign.pub --images $R/app --signatures $R/signatures").await?;
+    it.run("create --name bundle $R/app:bundle app; create --name old $R/app:old app").await?;
+    it.fails("create --name bad $R/app:unsigned app", UNSIGNED).await?;
+    let rules = "swarm trust add cosign.pub --images $R/app >/dev/null
+        echo [$(swarm trust ls --format '{{.Signatures}}')]";
+    it.expect(rules, true, &format!("[{REGISTRY}/shop/signatures]")).await
+}

@@ -19,11 +19,23 @@ pub(super) fn fingerprint(rule: &TrustRule) -> String {
     PublicKey::parse(&rule.key).map_or_else(|_| "invalid".to_owned(), |it| it.fingerprint())
 }
 
-pub(super) async fn add(global: &Global, file: &Path, patterns: &[String]) -> Result<(), Failure> {
+/// A rule for the same key and pattern is replaced only if `signatures` is given.
+pub(super) async fn add(
+    global: &Global,
+    file: &Path,
+    patterns: &[String],
+    signatures: Option<String>,
+) -> Result<(), Failure> {
     let key = read_key(file)?;
     let add = |spec: &mut NamespaceSpec| {
-        spec.trust
-            .extend(patterns.iter().map(|it| TrustRule { images: it.clone(), key: key.to_pem() }));
+        for images in patterns.iter().cloned() {
+            let rule = TrustRule { images, key: key.to_pem(), signatures: signatures.clone() };
+            let is_same = |it: &TrustRule| it.images == rule.images && it.key == rule.key;
+            spec.trust.retain(|it| !is_same(it) || signatures.is_none());
+            if !spec.trust.iter().any(is_same) {
+                spec.trust.insert(rule);
+            }
+        }
         Ok(())
     };
     change(global, &add).await?;

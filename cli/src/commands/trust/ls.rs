@@ -23,6 +23,7 @@ struct KeyRow {
     signs: &'static str,
     namespace: String,
     images: String,
+    signatures: String,
     public_key: String,
 }
 
@@ -50,6 +51,7 @@ pub(super) async fn run(global: &Global, scope: Scope, show: &ShowOptions) -> Re
             signs: "images",
             namespace: spec.name.to_string(),
             images: it.images.clone(),
+            signatures: it.signatures.clone().unwrap_or_default(),
             public_key: it.key.clone(),
         }));
     }

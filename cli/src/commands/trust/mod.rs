@@ -8,7 +8,7 @@ mod upgrades;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Subcommand};
-use swarm_images::image_pattern;
+use swarm_images::{image_pattern, signature_repository};
 
 use crate::args::Global;
 use crate::commands::shared::scope::Scope;
@@ -34,6 +34,10 @@ pub(crate) enum Trust {
         /// The key signs the images of this repository; a final * matches any rest; may be repeated
         #[arg(long, value_name = "PATTERN", value_parser = image_pattern, group = "purpose")]
         images: Vec<String>,
+        /// Also look for the signatures in this repository, like `COSIGN_REPOSITORY`
+        #[arg(long, value_name = "REPOSITORY", value_parser = signature_repository)]
+        #[arg(conflicts_with = "upgrades")]
+        signatures: Option<String>,
         /// The key signs the programs to which this node is upgraded
         #[arg(long, group = "purpose")]
         upgrades: bool,
@@ -68,7 +72,9 @@ impl Trust {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Add { key, upgrades: true, .. } => upgrades::add(global, &key).await,
-            Self::Add { key, images, .. } => images::add(global, &key, &images).await,
+            Self::Add { key, images, signatures, .. } => {
+                images::add(global, &key, &images, signatures).await
+            }
             Self::Sign(command) => command.run(),
             Self::Ls { scope, show } => ls::run(global, scope, &show).await,
             Self::Rm { key, upgrades: true, .. } => upgrades::remove(global, &key),

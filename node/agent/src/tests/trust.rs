@@ -65,7 +65,7 @@ async fn a_prepared_task_does_not_start_if_new_rules_refuse_its_image() {
     daemon.assign(vec![with_rules(DesiredState::Ready, TrustRules::new())]).await;
     daemon.until(1, Some(ObservedState::Ready)).await;
 
-    let rule = TrustRule { images: "*".to_owned(), key: String::new() };
+    let rule = TrustRule { images: "*".to_owned(), key: String::new(), signatures: None };
     daemon.assign(vec![with_rules(DesiredState::Running, TrustRules::from([rule]))]).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
     let waits = daemon.board.status(id(1)).expect("a status");

@@ -738,6 +738,7 @@ export interface components {
         };
         JobPolicy: {
             DeadlineMs?: number | null;
+            EmptyValues?: boolean;
             KeepRuns?: number;
             Suspend?: boolean;
         };
@@ -1879,6 +1880,7 @@ export interface components {
         TrustRule: {
             Images: string;
             Key: string;
+            Signatures?: string | null;
         };
         Ulimit: {
             Hard?: number | null;

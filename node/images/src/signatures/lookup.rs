@@ -10,10 +10,10 @@ use swarm_signature::PublicKey;
 use tokio::time::timeout;
 
 use super::registry::{Found, LISTINGS, download};
-use super::rules::{Distrust, Findings, keys_for};
+use super::rules::{Distrust, Findings, keys_for, repositories_for};
 use super::set::{Signature, SignatureSet};
 use crate::pull::{Pull, Source, blocking, likely_holders, within_reach};
-use crate::registry::Retries;
+use crate::registry::{Login, Retries};
 use crate::{Digest, Images, Reference};
 
 /// Time limit for another node, without the time for its link.
@@ -28,7 +28,18 @@ struct Search<'a> {
     images: &'a Images,
     image: Digest,
     keys: &'a [PublicKey],
+    /// Where signatures are kept apart from the image.
+    repositories: Vec<Reference>,
     findings: Findings,
+}
+
+/// The login for a repository of signatures. A login that was given for `image` goes to no other registry.
+fn login_for(repository: &Reference, image: &Reference, login: &Login) -> Login {
+    match login {
+        _ if repository.registry() == image.registry() => login.clone(),
+        Login::Stored | Login::Preferred(_) => Login::Stored,
+        Login::Given(_) | Login::Nobody => Login::Nobody,
+    }
 }
 
 fn ask_peers(image: Digest, sources: &[Arc<dyn Source>]) -> Answers<'_> {
@@ -46,7 +57,7 @@ fn ask_peers(image: Digest, sources: &[Arc<dyn Source>]) -> Answers<'_> {
 
 impl<'a> Search<'a> {
     fn new(images: &'a Images, image: Digest, keys: &'a [PublicKey]) -> Self {
-        Self { images, image, keys, findings: Findings::default() }
+        Self { images, image, keys, repositories: Vec::new(), findings: Findings::default() }
     }
 
     fn first_valid(&mut self, signatures: &[Signature]) -> Option<Signature> {
@@ -100,11 +111,13 @@ impl<'a> Search<'a> {
             return Ok(self.take(Found { signatures, ..Found::default() }).await);
         }
         // A loaded `app:1` has nothing to do with Docker Hub.
-        if name.is_bare() && self.images.is_loaded(name, image) {
-            return Ok(false);
+        let own = Some(name).filter(|it| !(it.is_bare() && self.images.is_loaded(it, image)));
+        let mut places = Vec::new();
+        for repository in own.into_iter().chain(&self.repositories) {
+            let login = login_for(repository, name, &how.login);
+            let found = self.images.registries().places(repository, &login).await;
+            places.extend(found.map_err(|it| it.to_string())?);
         }
-        let places = self.images.registries().places(name, &how.login).await;
-        let mut places = places.map_err(|it| it.to_string())?;
         places.iter_mut().for_each(|it| it.retries = Retries::LOOKUP);
         let answers = Answers::new();
         for place in &places {
@@ -154,7 +167,8 @@ impl Images {
                 return Ok(());
             }
             let keys = keys_for(rules, name)?;
-            let mut search = Search::new(self, image, &keys);
+            let repositories = repositories_for(rules, name);
+            let mut search = Search { repositories, ..Search::new(self, image, &keys) };
             if search.here().await || search.elsewhere(name, &how.await, patience).boxed().await {
                 return Ok(());
             }

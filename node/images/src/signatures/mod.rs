@@ -17,5 +17,5 @@ mod upload;
 pub(crate) use artifact::signed_by_tag;
 #[cfg(any(test, feature = "testing"))]
 pub use fuzz::FUZZ_TARGETS;
-pub use rules::{Distrust, image_pattern, keys_for};
+pub use rules::{Distrust, image_pattern, keys_for, signature_repository};
 pub use set::SIGNATURES_BYTES_MAX;

@@ -1,7 +1,9 @@
 //! Selects the keys for an image by the rules of its namespace, and words refusals.
 
+use std::collections::BTreeSet;
+
 use swarm_file::shown::plain;
-use swarm_model::tenant::TrustRules;
+use swarm_model::tenant::{TrustRule, TrustRules};
 use swarm_signature::{Error, PublicKey};
 
 use crate::Reference;
@@ -96,22 +98,45 @@ pub fn image_pattern(text: &str) -> Result<String, String> {
     Ok(start.and(full.strip_suffix(REST)).map_or_else(|| full.clone(), |it| format!("{it}*")))
 }
 
+/// The repository of signatures `text` as rules store it: with its registry.
+///
+/// # Errors
+/// Why `text` is no repository.
+pub fn signature_repository(text: &str) -> Result<String, String> {
+    let name = text.parse().ok().filter(|_| matches!(Reference::split(text), (_, None, None)));
+    name.as_ref().map(repository).ok_or_else(|| {
+        let text = plain(text.as_ref());
+        format!("\"{text}\" is no repository like registry.example/signatures, without a tag")
+    })
+}
+
+fn covering<'a>(rules: &'a TrustRules, name: &Reference) -> impl Iterator<Item = &'a TrustRule> {
+    let own = repository(name);
+    rules.iter().filter(move |rule| match rule.images.strip_suffix('*') {
+        Some(start) => own.starts_with(start),
+        None => own == rule.images,
+    })
+}
+
+/// The other repositories that may have signatures of the image `name`.
+pub(super) fn repositories_for(rules: &TrustRules, name: &Reference) -> Vec<Reference> {
+    let all: BTreeSet<_> = covering(rules, name).filter_map(|it| it.signatures.as_ref()).collect();
+    all.into_iter().filter_map(|it| it.parse().ok()).collect()
+}
+
 /// The keys that may sign the image `name`.
 ///
 /// # Errors
 /// When there are none.
 pub fn keys_for(rules: &TrustRules, name: &Reference) -> Result<Vec<PublicKey>, Distrust> {
-    let own = repository(name);
-    let covering = rules.iter().filter(|rule| match rule.images.strip_suffix('*') {
-        Some(start) => own.starts_with(start),
-        None => own == rule.images,
-    });
-    let mut keys: Vec<_> = covering.filter_map(|it| PublicKey::parse(&it.key).ok()).collect();
+    let mut keys: Vec<_> =
+        covering(rules, name).filter_map(|it| PublicKey::parse(&it.key).ok()).collect();
     keys.sort();
     keys.dedup();
     if keys.is_empty() {
         let why = format!(
-            "its namespace runs only signed images, and has no key for {own}: see `swarm trust ls`"
+            "its namespace runs only signed images, and has no key for {}: see `swarm trust ls`",
+            repository(name)
         );
         return Err(Distrust { image: name.familiar(), why, is_uncertain: false });
     }

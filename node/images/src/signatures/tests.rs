@@ -9,10 +9,10 @@ use swarm_signature::PrivateKey;
 use swarm_signature::image::{CERTIFICATE_ANNOTATION, sign_bundle};
 
 use super::set::{Format, Signature, SignatureSet};
-use super::{image_pattern, keys_for};
+use super::{image_pattern, keys_for, signature_repository};
 use crate::testing::registry::{Registry, Reply};
 use crate::testing::{Layout, Tar, images, settings};
-use crate::{Digest, Images, Platform, Pull, Push, Reference};
+use crate::{Credentials, Digest, Images, Login, Platform, Pull, Push, Reference};
 
 const KEY: &str = include_str!("cosign/cosign.pub");
 const IMAGE: &str = include_str!("cosign/image.json");
@@ -55,7 +55,8 @@ fn registry(image: Digest, documents: &[(&str, &str)]) -> Registry {
 }
 
 fn rules(images: &str, key: &str) -> TrustRules {
-    [TrustRule { images: image_pattern(images).unwrap(), key: key.to_owned() }].into()
+    [TrustRule { images: image_pattern(images).unwrap(), key: key.to_owned(), signatures: None }]
+        .into()
 }
 
 async fn verdict(images: &Images, name: &Reference, image: Digest, key: &str) -> String {
@@ -96,6 +97,43 @@ async fn both_formats_are_accepted_and_each_refusal_has_its_reason() {
         let said = verdict(&images, &registry.name("v0"), image, key).await;
         assert!(said.contains(expected), "{path}: no {expected:?} in {said}");
     }
+}
+
+#[test]
+async fn signatures_are_found_in_the_repository_that_a_rule_names() {
+    for document in [("sha256-#.sig", PAYLOADS), ("sha256-#", REFERRERS)] {
+        let (_dir, images) = images();
+        let (name, apart) = (registry(image(), &[]).name("v0"), registry(image(), &[document]));
+        let signatures = signature_repository(&format!("{}/app", apart.address)).ok();
+        let rule = TrustRule { images: "*".to_owned(), key: KEY.to_owned(), signatures };
+        let of_others = TrustRule { images: "other.example/*".to_owned(), ..rule.clone() };
+        let accepts = async |rules: TrustRules| {
+            let how = async { Pull::default() }.boxed();
+            images.verify(&rules, (&name, image()), how, PATIENCE).await.is_ok()
+        };
+        assert!(!accepts(rules("*", KEY).into_iter().chain([of_others]).collect()).await);
+        assert!(apart.seen("").is_empty());
+        assert!(accepts([rule].into()).await);
+        assert_eq!(stored_verdict(&images, image(), KEY).await, "accepted");
+    }
+    assert_eq!(signature_repository("shop/signatures").unwrap(), "docker.io/shop/signatures");
+    assert!(["shop/signatures:1", "shop/*", ""].iter().all(|it| signature_repository(it).is_err()));
+}
+
+#[test]
+async fn the_login_for_an_image_goes_to_no_other_registry_with_signatures() {
+    let ((_dir, images), name) = (images(), registry(image(), &[]).name("v0"));
+    let apart = Registry::new(&layout(), |_| {
+        Some(Reply::new(401, "").with("www-authenticate", r#"Basic realm="x""#))
+    });
+    let signatures = Some(format!("{}/app", apart.address));
+    let rules = [TrustRule { images: "*".to_owned(), key: KEY.to_owned(), signatures }].into();
+    let login =
+        Login::Preferred(Credentials::Password { user: "me".into(), password: "secret".into() });
+    let how = async { Pull { login, ..Pull::default() } }.boxed();
+    assert!(images.verify(&rules, (&name, image()), how, PATIENCE).await.unwrap_err().is_uncertain);
+    let seen = apart.seen("");
+    assert!(!seen.is_empty() && seen.iter().all(|it| it.header("authorization").is_empty()));
 }
 
 #[test]

@@ -19,4 +19,8 @@ pub struct TrustRule {
     pub images: String,
     /// An ECDSA P-256 public key as PEM.
     pub key: String,
+    /// A repository that has the key's signatures, like cosign's `COSIGN_REPOSITORY`. The repository of the image
+    /// is searched too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signatures: Option<String>,
 }

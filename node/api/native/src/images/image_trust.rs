@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{FutureExt as _, join_all};
 use http::StatusCode;
 use swarm_gate::{ImageUse, Pass};
-use swarm_images::{Distrust, Login, Reference, image_pattern, keys_for};
+use swarm_images::{Distrust, Login, Reference, image_pattern, keys_for, signature_repository};
 use swarm_model::command::Op;
 use swarm_model::feature::Feature;
 use swarm_model::namespace::Namespace;
@@ -102,7 +102,8 @@ pub(crate) fn canonical(rules: &TrustRules) -> Result<TrustRules, ApiError> {
     }
     let read = |rule: &TrustRule| -> Result<TrustRule, String> {
         let key = PublicKey::parse(&rule.key).map_err(|it| it.to_string())?.to_pem();
-        Ok(TrustRule { images: image_pattern(&rule.images)?, key })
+        let signatures = rule.signatures.as_deref().map(signature_repository).transpose()?;
+        Ok(TrustRule { images: image_pattern(&rule.images)?, key, signatures })
     };
     rules.iter().map(read).collect::<Result<_, _>>().map_err(invalid)
 }
