@@ -57,6 +57,7 @@ mod histories;
 mod hooks;
 mod hostile_peer;
 mod https;
+mod image_health;
 mod images;
 mod ingress;
 mod interrupted_images;

@@ -360,6 +360,7 @@ pub(crate) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes,
     Ok(Probes {
         companions: companions.filter(|it| !it.runs_first).map(|it| it.name.to_string()).collect(),
         health: expand(&template.health)?,
+        follows_image: false,
         start_period_min: start_period_min(template).unwrap_or_default(),
         ready: expand(&template.ready)?,
         only_report: template.standalone().is_some(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
+use swarm_model::probe::ProbeTiming;
 
 use crate::manifest::absent;
 use crate::{Digest, Platform};
@@ -72,6 +73,20 @@ pub struct Healthcheck {
     pub start_interval: Duration,
     /// Number of consecutive failures after which the container is unhealthy.
     pub retries: u32,
+}
+
+impl Healthcheck {
+    /// The settings of the check. Those that the image leaves unset are 0.
+    pub fn timing(&self) -> ProbeTiming {
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or_default();
+        ProbeTiming {
+            interval_ms: millis(self.interval),
+            timeout_ms: millis(self.timeout),
+            retries: self.retries,
+            start_period_ms: millis(self.start_period),
+            start_interval_ms: millis(self.start_interval),
+        }
+    }
 }
 
 /// An image's configuration file, with the fields that this crate reads.

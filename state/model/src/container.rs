@@ -86,7 +86,8 @@ pub struct ContainerSpec {
     pub companions: Vec<CompanionSpec>,
     /// Set only for a standalone container.
     pub standalone: Option<StandaloneSpec>,
-    /// Replaces settings of the image's own health check. It has no effect on a probe of the template.
+    /// Replaces settings of the image's own health check. Beside a probe with `DockerTiming`, it has the settings
+    /// that the user gave, and the others come from the image's check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health_timing: Option<ProbeTiming>,
     /// An AppArmor profile that the nodes have loaded, or `unconfined`; the default profile when unset.

@@ -250,6 +250,38 @@ pub struct ProbeTiming {
 }
 
 impl ProbeTiming {
+    /// Docker's defaults.
+    pub const DOCKER: Self = Self {
+        interval_ms: 30_000,
+        timeout_ms: 30_000,
+        retries: 3,
+        start_period_ms: 0,
+        start_interval_ms: 5000,
+    };
+
+    /// The probe that runs `command` with Docker's timing. Fields that are 0 get Docker's defaults.
+    pub fn docker_probe(self, command: Vec<String>) -> Probe {
+        let probe = Probe { docker_timing: true, ..Probe::new(Check::Command(command)) };
+        self.applied_to(Self::DOCKER.applied_to(probe))
+    }
+
+    /// `probe`, which was made from these settings, with the values of `image` in place of Docker's defaults.
+    pub fn inherit(self, image: Self, probe: Probe) -> Probe {
+        let of_image = |field: fn(Self) -> u64, own: u64| {
+            let is_default = probe.docker_timing && field(self) == 0 && own == field(Self::DOCKER);
+            if is_default { field(image) } else { 0 }
+        };
+        let retries = of_image(|it| it.retries.into(), probe.retries.into());
+        let inherited = Self {
+            interval_ms: of_image(|it| it.interval_ms, probe.interval_ms),
+            timeout_ms: of_image(|it| it.timeout_ms, probe.timeout_ms),
+            retries: retries.try_into().unwrap_or_default(),
+            start_period_ms: of_image(|it| it.start_period_ms, probe.start_period_ms),
+            start_interval_ms: of_image(|it| it.start_interval_ms, probe.start_interval_ms),
+        };
+        inherited.applied_to(probe)
+    }
+
     /// `None` if no field is set.
     pub fn non_empty(self) -> Option<Self> {
         (self != Self::default()).then_some(self)

@@ -145,6 +145,17 @@ impl TaskTemplate {
         self.runtime.container()?.standalone.as_ref()
     }
 
+    /// Keeps an unchanged health probe from beginning to inherit from its image, which would replace the tasks.
+    pub fn keep_health_timing(&mut self, before: &Self) {
+        if let RuntimeSpec::Container(container) = &mut self.runtime
+            && self.health.is_some()
+            && self.health == before.health
+            && before.runtime.container().is_some_and(|it| it.health_timing.is_none())
+        {
+            container.health_timing = None;
+        }
+    }
+
     /// The service account of the tasks.
     pub fn identity(&self) -> Option<&IdentitySpec> {
         self.runtime.container()?.identity.as_ref()

@@ -144,6 +144,9 @@ impl Given {
             };
             // Earlier options stay in effect, as they do when the check of any other probe is replaced.
             template.health = Some(old.applied_to(Probe::new(check.clone())));
+        } else if let RuntimeSpec::Container(container) = &mut template.runtime {
+            // A setting that is given no longer comes from the image.
+            container.health_timing = container.health_timing.map(|old| self.timing(old));
         }
         self.apply(&mut template.health)
     }
@@ -266,6 +269,9 @@ mod tests {
         assert_eq!(timing(&own), None);
         assert_eq!(own.health.map(|it| (it.start_period_ms, it.retries)), Some((50_000, 9)));
         assert_eq!(timing(&changed(ProbeOptions { no_healthcheck: true, ..none() }, &both)), None);
+        let of_stack = TaskTemplate { health: Some(want.docker_probe(vec!["ok".into()])), ..both };
+        let given = changed(ProbeOptions { health_retries: Some(3), ..none() }, &of_stack);
+        assert_eq!(timing(&given), Some(ProbeTiming { retries: 3, ..want }));
     }
 
     #[test]

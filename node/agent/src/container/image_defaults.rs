@@ -1,12 +1,11 @@
 //! Applies the image's defaults to settings that the service leaves unset. This module does no I/O.
 
 use std::any::Any;
-use std::time::Duration;
 
 use swarm_distribution::image_provider::Image;
 use swarm_images::{Healthcheck, ImageConfig};
 use swarm_model::container::ContainerSpec;
-use swarm_model::probe::{Check, PROBE_INTERVAL_MIN_MS, Probe};
+use swarm_model::probe::Probe;
 use swarm_model::runtime::Signal;
 use swarm_runtime::{Container, Launch, MAC_VARIABLE, Mount, Source};
 
@@ -72,6 +71,10 @@ pub(crate) fn complete(
     if probes.health.is_none() && !spec.no_healthcheck {
         let timing = spec.health_timing.unwrap_or_default();
         probes.health = config.healthcheck.as_ref().and_then(probe).map(|it| timing.applied_to(it));
+        probes.follows_image = true;
+    } else if let Some((given, check)) = spec.health_timing.zip(config.healthcheck.as_ref()) {
+        probes.health = probes.health.map(|own| given.inherit(check.timing(), own));
+        probes.follows_image = true;
     }
     Ok(Ready { launch, probes, lease, fresh: None })
 }
@@ -126,27 +129,17 @@ fn probe(check: &Healthcheck) -> Option<Probe> {
         }
         _none => return None,
     };
-    let millis = |time: Duration, default: u64| match u64::try_from(time.as_millis()) {
-        Ok(0) | Err(_) => default,
-        Ok(given) => given,
-    };
-    Some(Probe {
-        // Enforce a minimum interval, so that an image cannot overload its node with probes.
-        interval_ms: millis(check.interval, 30_000).max(PROBE_INTERVAL_MIN_MS),
-        timeout_ms: millis(check.timeout, 30_000),
-        retries: if check.retries == 0 { 3 } else { check.retries },
-        start_period_ms: millis(check.start_period, 0),
-        start_interval_ms: millis(check.start_interval, 5_000).max(PROBE_INTERVAL_MIN_MS),
-        ..Probe::new(Check::Command(command))
-    })
+    Some(check.timing().docker_probe(command))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use swarm_images::Digest;
     use swarm_model::id::TaskId;
-    use swarm_model::probe::ProbeTiming;
+    use swarm_model::probe::{Check, ProbeTiming};
     use swarm_runtime::Access;
 
     fn words(text: &str) -> Vec<String> {
@@ -211,6 +204,7 @@ mod tests {
         let shell = ["/bin/sh", "-c", "pg_isready -q"].map(str::to_owned).to_vec();
         assert_eq!(health.check, Check::Command(shell));
         assert_eq!((health.interval_ms, health.retries), (30_000, 3));
+        assert!(health.docker_timing && ready.probes.follows_image);
     }
 
     #[test]
@@ -270,5 +264,30 @@ mod tests {
         let nothing =
             complete(&empty, &launch(""), &Probes::default(), image(ImageConfig::default()));
         assert!(nothing.is_err_and(|why| why.contains("has no default command")));
+    }
+
+    #[test]
+    fn an_own_health_check_inherits_the_settings_that_it_does_not_give() {
+        let healthcheck = Some(Healthcheck {
+            test: words("CMD of-image"),
+            interval: Duration::from_secs(2),
+            start_period: Duration::from_secs(90),
+            retries: 7,
+            ..Healthcheck::default()
+        });
+        // The given value is Docker's default, and stays.
+        let given = ProbeTiming { retries: 3, ..ProbeTiming::default() };
+        let own = given.docker_probe(words("own"));
+        let health = |health_timing, own: &Probe| {
+            let spec = ContainerSpec { health_timing, ..ContainerSpec::default() };
+            let probes = Probes { health: Some(own.clone()), ..Probes::default() };
+            let image = image(ImageConfig { healthcheck: healthcheck.clone(), ..postgres() });
+            complete(&spec, &launch(""), &probes, image).expect("has a program").probes.health
+        };
+        let merged = Probe { interval_ms: 2000, start_period_ms: 90_000, ..own.clone() };
+        assert_eq!(health(Some(given), &own), Some(merged.clone()));
+        assert_eq!(health(None, &own), Some(own.clone()), "an older version has stored it");
+        let edited = health(Some(given), &Probe { interval_ms: 500, ..own });
+        assert_eq!(edited, Some(Probe { interval_ms: 500, ..merged }));
     }
 }

@@ -52,6 +52,8 @@ pub(crate) struct Health {
     /// The time at which the last probe began. Before the first probe, the time at which monitoring began.
     last: Duration,
     pace: Pace,
+    /// From this time until the first success, no pause is longer than the start interval.
+    hurry: Duration,
 }
 
 impl Health {
@@ -68,7 +70,13 @@ impl Health {
             asked: 0,
             last: now,
             pace,
+            hurry: Duration::MAX,
         }
+    }
+
+    /// Probes more often from the time `hurry` on, so that a long interval does not make an update fail.
+    pub(crate) fn with_hurry(self, hurry: Option<Duration>) -> Self {
+        Self { hurry: hurry.unwrap_or(Duration::MAX), ..self }
     }
 
     /// Makes the start period last until `min` even if a probe succeeds earlier. The start period never becomes
@@ -123,8 +131,10 @@ impl Health {
                 doubled((PAUSE_FIRST, start_interval.min(interval)), self.asked)
             }
             (ProbeState::Starting, Pace::Docker) if in_start_period => start_interval,
-            (ProbeState::Starting, Pace::Docker)
-            | (ProbeState::Passing | ProbeState::Failing, _) => interval,
+            (ProbeState::Starting, Pace::Docker) => {
+                interval.min(self.hurry.saturating_sub(self.last).max(start_interval))
+            }
+            (ProbeState::Passing | ProbeState::Failing, _) => interval,
         }
     }
 }
@@ -312,5 +322,21 @@ mod tests {
             let latest = start_period + (interval + 1000) * u64::from(retries + 1) + 1000;
             prop_assert!(at.as_millis() <= u128::from(latest), "{at:?} {latest}");
         }
+    }
+
+    #[test]
+    fn a_long_interval_is_cut_short_before_an_update_gives_up() {
+        let probe = Probe { start_interval_ms: 5000, ..probe(100_000, 3, 0) };
+        let hurry = Some(Duration::from_secs(150));
+        let mut health = Health::new(&probe, Duration::ZERO, Pace::Docker).with_hurry(hurry);
+        let (mut now, mut times) = (Duration::ZERO, Vec::new());
+        for _probe in 0..4 {
+            now += health.pause(&probe);
+            health.step(&probe, now, Answer::Failed(String::new()));
+            times.push(now.as_secs());
+        }
+        assert_eq!((times, health.streak), (vec![100, 150, 155, 160], 1));
+        health.step(&probe, now, Answer::Passed);
+        assert_eq!(health.pause(&probe), Duration::from_secs(100));
     }
 }

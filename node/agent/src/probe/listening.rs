@@ -50,7 +50,11 @@ impl Listening {
 
 /// How long `task` may take to listen. The wait ends early enough for the start timeout of an update.
 pub(crate) fn patience(view: &View, task: TaskId) -> Duration {
-    let service = view.tasks.get(&task).and_then(|task| view.services.get(&task.service));
-    let half = service.map(|it| Duration::from_millis(it.update_policy().start_timeout_ms / 2));
-    half.map_or(PATIENCE, |half| half.min(PATIENCE))
+    half_start_timeout(view, task).map_or(PATIENCE, |half| half.min(PATIENCE))
+}
+
+/// Half of the time that an update waits for `task` to run.
+pub(super) fn half_start_timeout(view: &View, task: TaskId) -> Option<Duration> {
+    let service = view.services.get(&view.tasks.get(&task)?.service)?;
+    Some(Duration::from_millis(service.update_policy().start_timeout_ms / 2))
 }

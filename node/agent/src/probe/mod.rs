@@ -42,6 +42,8 @@ pub(crate) struct Probes {
     pub(crate) companions: Vec<String>,
     /// The health probe.
     pub(crate) health: Option<Probe>,
+    /// Whether settings of the health probe come from the image, so that the leader does not know them.
+    pub(crate) follows_image: bool,
     /// The part of the health probe's start period that a success does not end.
     pub(crate) start_period_min: Duration,
     /// The readiness probe.
@@ -149,10 +151,12 @@ impl Watcher {
         };
         let is_ready = origin == Origin::Adopted
             && views.peek().tasks.get(&task).is_some_and(|it| it.status.is_ready());
+        let is_awaited = probes.follows_image && !probes.only_report;
+        let hurry = listening::half_start_timeout(&views.peek(), task).filter(|_| is_awaited);
         let seen = Seen {
             companions: CompanionHealth::new(&probes.companions, recorded.as_ref()),
             health: fresh(&probes.health)
-                .map(|it| it.with_start_period_min(probes.start_period_min)),
+                .map(|it| it.with_start_period_min(probes.start_period_min).with_hurry(hurry)),
             ready: fresh(&probes.ready),
             listening: if awaits_port { Listening::Awaited } else { Listening::Done },
             runs_since: (!waits || probes.only_report).then_some(started.at),

@@ -16,7 +16,8 @@ pub(super) enum Health {
     Image(Option<ProbeTiming>),
     /// No health check, even if the image has one.
     Disabled,
-    Own(Probe),
+    /// A check of its own, and the settings that the service gives it.
+    Own(Probe, ProbeTiming),
 }
 
 /// Reads `healthcheck`.
@@ -39,7 +40,7 @@ pub(super) fn health(service: &Section<'_>, notes: &mut Notes) -> Health {
         retries: section.number("retries", notes).unwrap_or_default(),
     };
     match test.flatten() {
-        Some(command) => Health::Own(docker::health::probe(command, timing)),
+        Some(command) => Health::Own(timing.docker_probe(command), timing),
         None => Health::Image(timing.non_empty()),
     }
 }

@@ -165,7 +165,9 @@ impl Scope<'_> {
         match health(service, notes) {
             Health::Image(timing) => container.health_timing = timing,
             Health::Disabled => container.no_healthcheck = true,
-            Health::Own(probe) => template.health = Some(probe),
+            Health::Own(probe, given) => {
+                (template.health, container.health_timing) = (Some(probe), Some(given));
+            }
         }
         template.runtime = RuntimeSpec::Container(Box::new(container));
         template.resources = deploy::resources(service, deploy, notes);

@@ -1,23 +1,6 @@
 //! Health checks in Docker's form.
 
-use swarm_model::probe::{Check, Probe, ProbeTiming};
 use swarm_model::template::literal;
-
-/// Docker's defaults in milliseconds.
-const INTERVAL: u64 = 30_000;
-const TIMEOUT: u64 = 30_000;
-const START_INTERVAL: u64 = 5000;
-
-/// The probe that runs `command` with Docker's timing. Fields that are 0 in `timing` get Docker's defaults.
-pub fn probe(command: Vec<String>, timing: ProbeTiming) -> Probe {
-    timing.applied_to(Probe {
-        interval_ms: INTERVAL,
-        timeout_ms: TIMEOUT,
-        start_interval_ms: START_INTERVAL,
-        docker_timing: true,
-        ..Probe::new(Check::Command(command))
-    })
-}
 
 /// The command that runs `text` in a shell.
 pub fn shell(text: &str) -> Vec<String> {

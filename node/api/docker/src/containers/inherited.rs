@@ -56,6 +56,8 @@ fn complete(template: &mut TaskTemplate, image: &ImageConfig) {
         let probe = health_probe(check.as_ref(), &mut Vec::new()).ok().and_then(|it| it.0);
         let timing = container.health_timing.unwrap_or_default();
         template.health = probe.map(|it| timing.applied_to(it));
+    } else if let Some((given, check)) = container.health_timing.zip(image.healthcheck.as_ref()) {
+        template.health = template.health.take().map(|it| given.inherit(check.timing(), it));
     }
 }
 

@@ -102,8 +102,11 @@ fn change_health(
     warnings: &mut Vec<String>,
 ) -> Result<(), Error> {
     let Some(check) = wanted.filter(|it| it.test.is_empty()) else {
+        let before = probe.take();
         (*probe, container.no_healthcheck) = health_probe(wanted, warnings)?;
-        container.health_timing = None;
+        // As in `keep_health_timing`, which comes too late for the choice of the image's digest.
+        let inherits = *probe != before || container.health_timing.is_some();
+        container.health_timing = wanted.filter(|_| probe.is_some() && inherits).map(timing);
         return Ok(());
     };
     // Docker's clients do not see an HTTP or TCP probe, so they cannot mean to remove it.
@@ -141,7 +144,7 @@ pub(crate) fn health_probe(
     let command = health::command(&wanted.test);
     let command =
         command.map_err(|reason| Error::invalid(format!("Healthcheck.Test: {reason}")))?;
-    Ok((command.clone().map(|command| health::probe(command, timing(wanted))), command.is_none()))
+    Ok((command.clone().map(|command| timing(wanted).docker_probe(command)), command.is_none()))
 }
 
 /// Applies the settings that all runtimes share.

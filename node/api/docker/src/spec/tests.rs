@@ -115,7 +115,8 @@ fn a_health_check_without_a_test_changes_the_timing_of_the_images_check() {
     let after = |body: &str| timing(&sent(&spec, body, NEWEST).expect("is valid").0);
     assert_eq!(after(&round_trip::show(&spec, false).to_string()), Some(expected));
     assert_eq!(after(&body("")), None);
-    assert_eq!(after(&body(r#","Healthcheck":{"Test":["CMD","check"]}"#)), None);
+    let given = ProbeTiming { retries: 3, ..ProbeTiming::default() };
+    assert_eq!(after(&body(r#","Healthcheck":{"Test":["CMD","check"],"Retries":3}"#)), Some(given));
 }
 
 #[test]
@@ -372,4 +373,26 @@ fn index_on_labels_is_translated_and_other_expressions_cause_a_warning() {
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].starts_with("Env B: the template is not expanded"), "{warnings:?}");
     assert_eq!(sent(&spec, body, NEWEST).expect("is valid").0, spec);
+}
+
+#[test]
+fn an_unchanged_health_check_of_an_older_version_replaces_no_task() {
+    let body = |retries: u32| {
+        let check = format!(r#""Healthcheck":{{"Test":["CMD","check"],"Retries":{retries}}}"#);
+        format!(
+            r#"{{"Name":"web","TaskTemplate":{{"ContainerSpec":{{"Image":"app:1",{check}}}}}}}"#
+        )
+    };
+    let (new, _) = created(&body(5));
+    let mut old = new.clone();
+    if let RuntimeSpec::Container(it) = &mut old.task_template.runtime {
+        assert!(it.health_timing.take().is_some());
+    }
+    let after = |retries| sent(&old, &body(retries), NEWEST).expect("is valid").0.task_template;
+    assert_eq!(after(5), old.task_template);
+    assert_eq!(after(6), created(&body(6)).0.task_template);
+    for (mut declared, expect) in [(new.task_template, &old.task_template), (after(6), &after(6))] {
+        declared.keep_health_timing(&old.task_template);
+        assert_eq!(declared, *expect);
+    }
 }

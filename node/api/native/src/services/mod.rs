@@ -157,6 +157,9 @@ pub(super) fn declared(
     }
     crate::data::declared_data::complete(api, view, &mut spec, before.map(|it| &*it.spec))
         .map_err(|why| ApiError::invalid(format!("service {}: {why}", spec.name)))?;
+    if let Some(before) = before {
+        spec.task_template.keep_health_timing(&before.spec.task_template);
+    }
     let spec = spec.declared().map_err(invalid)?;
     crate::declarations::compose_projects::check_mounts(view, &spec, before.map(|it| &*it.spec))?;
     runs::check_zone(&spec).map_err(invalid)?;
