@@ -82,7 +82,7 @@ pub(super) fn ways(
     let network = match network(pid) {
         // If the network of the task cannot be determined, use the node's network.
         Err(error)
-            if error.kind() == io::ErrorKind::PermissionDenied && hidden == Hidden::MayHoldAll =>
+            if error.kind() == io::ErrorKind::PermissionDenied && hidden == Hidden::MayHold =>
         {
             Ok(None)
         }
@@ -99,7 +99,7 @@ pub(super) fn ways(
 pub(super) fn listens(inner: &Inner, task: TaskId, ports: &[u16]) -> bool {
     ports.iter().any(|port| {
         !matches!(
-            find(inner, task, *port, Hidden::MayHoldAll),
+            find(inner, task, *port, Hidden::MayHold),
             Err(Failure::NotListening { .. }
                 | Failure::NotRunning { .. }
                 | Failure::UnknownTask { .. })

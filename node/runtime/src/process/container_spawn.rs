@@ -41,7 +41,7 @@ use super::launch_record::{Inside, LaunchRecord, START_DEADLINE};
 use super::processes::{ProcessRef, now};
 use super::report::{StartError, Step};
 use super::{copy, descriptors, isolate, network, resolve};
-use crate::container::{self, Of as _, Part, Site, Who};
+use crate::container::{self, InitOutput, Of as _, Part, Site, Who};
 use crate::{Failure, Network};
 
 /// The supervisor's time limit for a start is at least this much shorter than the daemon's, so that it can
@@ -300,6 +300,7 @@ pub(super) fn set_up(
     launch: &LaunchRecord,
     inside: &Inside,
     terminal: Option<&Path>,
+    init_output: Option<&InitOutput>,
 ) -> Result<(), StartError> {
     container::hide();
     set_parent_process_death_signal(Some(Signal::KILL))
@@ -307,6 +308,8 @@ pub(super) fn set_up(
     let users = settle(launch, inside, None, terminal)?;
     if inside.spec.init {
         container::mount_proc(&inside.spec)?;
+        // If the kernel refuses, the container still runs, and gets an error when it opens these paths.
+        init_output.map(|it| it.mount(inside.spec.privileged));
     }
     container::enter_users(&inside.spec, users)?;
     Ok(container::drop_all_privileges(&inside.spec)?)

@@ -44,6 +44,7 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
     if let Some(profile) = launch.inside.as_ref().and_then(|it| apparmor::unenforced(&it.spec)) {
         tracing::warn!(task_id = %task, profile, "the task runs without its profile: this kernel has no AppArmor");
     }
+    super::listening::note_earlier(&dir);
     let files = container_records::files(asked)?;
     let (supervisor, line) = spawn(inner, &dir, lock, files)
         .map_err(|error| Failure::at("execute the supervisor", &inner.config.supervisor, error))?;

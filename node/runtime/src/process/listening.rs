@@ -9,13 +9,15 @@ use std::io::{self, BufRead as _, BufReader};
 use std::iter;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use rustix::process::geteuid;
+use rustix::thread::{CapabilitySet, capabilities};
 use swarm_model::id::TaskId;
 use swarm_model::ordering::OrderBy as _;
 
 use super::process_table::ProcessTable;
-use super::processes::Stat;
+use super::processes::{Stat, running};
 use super::recent_sockets::Sockets;
-use super::record::StartRecord;
+use super::record::{RunDir, StartRecord};
 use super::{Inner, usage};
 use crate::Failure;
 use crate::cgroup::Group;
@@ -29,8 +31,8 @@ const LISTENS: &str = "0A";
 pub(super) enum Hidden {
     /// Assume that the process has no listening sockets.
     HoldsNone,
-    /// Assume that every listening socket may belong to the process.
-    MayHoldAll,
+    /// Assume that the process has each listening socket that is not known to be another program's.
+    MayHold,
 }
 
 /// The sockets on which a task listens.
@@ -47,6 +49,8 @@ pub(super) struct Place {
 struct Listener {
     at: SocketAddr,
     inode: u64,
+    /// The user who has opened it.
+    uid: u32,
 }
 
 /// Finds the sockets of a running task that listen on `port`. `port` is the port number as the task's programs see
@@ -68,13 +72,16 @@ pub(super) fn find(
     // processes create are ignored.
     let pid = processes().next().unwrap_or_default();
     let recent = inner.sockets.get(task, port).filter(|_| hidden == Hidden::HoldsNone);
-    if let Some(recent) = recent.filter(|it| held(processes(), &it.inodes, hidden) == it.inodes) {
+    if let Some(recent) = recent.filter(|it| held(processes(), &it.inodes) == it.inodes) {
         return Ok(Place { pid, at: recent.at });
     }
-    let tables = ["tcp", "tcp6"].map(|table| format!("/proc/{pid}/net/{table}"));
-    let all: Vec<Listener> = tables.iter().flat_map(|table| listeners(table)).collect();
-    let there = all.iter().filter(|it| it.at.port() == real).map(|it| it.inode).collect();
-    let own = held(processes(), &there, hidden);
+    let all = in_network_of(&pid.to_string());
+    let there = || all.iter().filter(|it| it.at.port() == real);
+    let mut own = held(processes(), &there().map(|it| it.inode).collect());
+    let unowned: Vec<Listener> = there().filter(|it| !own.contains(&it.inode)).copied().collect();
+    if hidden == Hidden::MayHold && !unowned.is_empty() {
+        own.extend(perhaps_held(processes(), &unowned, &inner.run_dir(task)));
+    }
     if !own.is_empty() {
         let at = ways(&all, &own, real);
         // Cache only IPv4 sockets. If the task has an IPv6 socket, another program could later bind the same port
@@ -86,7 +93,7 @@ pub(super) fn find(
         return Ok(Place { pid, at });
     }
     let others = all.iter().map(|it| it.inode).collect();
-    let own = held(processes(), &others, Hidden::HoldsNone);
+    let own = held(processes(), &others);
     let own = all.iter().filter(|it| own.contains(&it.inode));
     let ports = own.map(|it| launch.known_port(it.at.port())).collect();
     Err(Failure::NotListening { task, port, ports })
@@ -105,49 +112,77 @@ fn processes(start: &StartRecord, group: &Group, task: TaskId) -> impl Iterator<
 
 /// Finds the sockets in `among` that these processes have open. The search stops as early as possible. A server
 /// may have thousands of connections, but its listening sockets were opened first, so they are found first.
-fn held(
-    processes: impl Iterator<Item = i32>,
-    among: &BTreeSet<u64>,
-    hidden: Hidden,
-) -> BTreeSet<u64> {
+fn held(processes: impl Iterator<Item = i32>, among: &BTreeSet<u64>) -> BTreeSet<u64> {
     let mut found = BTreeSet::new();
     if among.is_empty() {
         return found;
     }
-    for pid in processes {
-        match sockets(pid) {
-            Ok(sockets) => {
-                for inode in sockets.filter(|inode| among.contains(inode)) {
-                    found.insert(inode);
-                    if found.len() == among.len() {
-                        return found;
-                    }
-                }
-            }
-            Err(error) if hidden == Hidden::MayHoldAll && hides(pid, &error) => {
-                return among.clone();
-            }
-            // The process has exited, or access to it is denied.
-            Err(_unseen) => {}
+    for inode in processes.flat_map(sockets).filter(|inode| among.contains(inode)) {
+        found.insert(inode);
+        if found.len() == among.len() {
+            break;
         }
     }
     found
 }
 
-/// Whether access to a running process was denied. The error alone is ambiguous, because an exiting process causes
-/// the same error once its memory has been freed.
-fn hides(pid: i32, error: &io::Error) -> bool {
-    let lives = || Stat::read(pid).is_some_and(|stat| stat.resident_pages > 0);
-    error.kind() == io::ErrorKind::PermissionDenied && lives()
+/// The sockets in `among` that a hidden process of a task may have. A socket is another program's if it is older
+/// than the task, if a visible process has it, or if an unrelated user has opened it.
+fn perhaps_held(
+    processes: impl Iterator<Item = i32>,
+    among: &[Listener],
+    dir: &RunDir,
+) -> BTreeSet<u64> {
+    let mut users: Vec<u32> = processes.filter(|pid| is_hidden(*pid)).flat_map(users_of).collect();
+    if users.is_empty() {
+        return BTreeSet::new();
+    }
+    // A program may change its user after it has opened its socket.
+    users.extend([0, geteuid().as_raw()]);
+    let earlier = dir.earlier_listeners().unwrap_or_default();
+    let possible =
+        among.iter().filter(|it| users.contains(&it.uid) && !earlier.contains(&it.inode));
+    let possible = possible.map(|it| it.inode).collect();
+    let everyone = iter::once_with(running).flatten().map(|it| it.pid);
+    &possible - &held(everyone, &possible)
 }
 
-/// The inodes of a process's sockets, oldest first.
-fn sockets(pid: i32) -> io::Result<impl Iterator<Item = u64>> {
-    let files = fs::read_dir(format!("/proc/{pid}/fd"))?.flatten();
+/// Records the listening sockets of the node before a task starts, unless the daemon sees all processes. Blocking.
+pub(super) fn note_earlier(dir: &RunDir) {
+    if !capabilities(None).is_ok_and(|it| it.effective.contains(CapabilitySet::SYS_PTRACE)) {
+        let inodes = in_network_of("self").iter().map(|it| it.inode).collect();
+        // A task must start on a full disk.
+        dir.write_earlier_listeners(&inodes).ok();
+    }
+}
+
+/// Whether access to a running process is denied. The error alone is ambiguous, because an exiting process causes
+/// the same error once its memory has been freed.
+fn is_hidden(pid: i32) -> bool {
+    let refusal = fs::read_link(format!("/proc/{pid}/exe")).err();
+    refusal.is_some_and(|it| it.kind() == io::ErrorKind::PermissionDenied)
+        && Stat::read(pid).is_some_and(|stat| stat.resident_pages > 0)
+}
+
+/// The real, effective, saved and file system user of a process.
+fn users_of(pid: i32) -> Vec<u32> {
+    let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:")).unwrap_or_default();
+    ids.split_whitespace().filter_map(|id| id.parse().ok()).collect()
+}
+
+/// The inodes of a process's sockets, oldest first. A process that is hidden or has exited has none.
+fn sockets(pid: i32) -> impl Iterator<Item = u64> {
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     let links = files.filter_map(|file| fs::read_link(file.path()).ok());
-    Ok(links.filter_map(|link| {
-        link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
-    }))
+    links
+        .filter_map(|link| link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok())
+}
+
+/// The listening sockets in the network of `process`, which is a name in `/proc`.
+fn in_network_of(process: &str) -> Vec<Listener> {
+    ["tcp", "tcp6"].iter().flat_map(|it| listeners(&format!("/proc/{process}/net/{it}"))).collect()
 }
 
 /// The listening sockets in a socket table, such as `/proc/PID/net/tcp`. The kernel lists listening sockets first,
@@ -162,7 +197,7 @@ fn listeners(table: &str) -> Vec<Listener> {
 /// Parses a line of the kernel's list; `None` unless the line describes a listening socket.
 fn listener(line: &str) -> Option<Listener> {
     let fields: Vec<&str> = line.split_whitespace().collect();
-    let [_number, local, _remote, state, _queues, _timer, _retries, _uid, _timeout, inode, ..] =
+    let [_number, local, _remote, state, _queues, _timer, _retries, uid, _timeout, inode, ..] =
         fields[..]
     else {
         return None;
@@ -172,7 +207,11 @@ fn listener(line: &str) -> Option<Listener> {
     }
     let (addr, port) = local.split_once(':')?;
     let port = u16::from_str_radix(port, 16).ok()?;
-    Some(Listener { at: SocketAddr::new(address(addr)?, port), inode: inode.parse().ok()? })
+    Some(Listener {
+        at: SocketAddr::new(address(addr)?, port),
+        inode: inode.parse().ok()?,
+        uid: uid.parse().ok()?,
+    })
 }
 
 /// Parses an IP address from the kernel's list. The address consists of four-byte words, each in the machine's
@@ -247,7 +286,7 @@ mod tests {
             let line = format!(
                 "  0: {local} 00000000:0000 {state} 00000000:00000000 00:00000000 00000000 0 0 77 1 0"
             );
-            let expect = expect.map(|at| Listener { at: at.parse().unwrap(), inode: 77 });
+            let expect = expect.map(|at| Listener { at: at.parse().unwrap(), inode: 77, uid: 0 });
             assert_eq!(listener(&line), expect, "{line}");
         };
         check("0100007F:1F90", "0A", Some("127.0.0.1:8080"));
@@ -278,7 +317,7 @@ mod tests {
     fn ways_to(first: &str, others: &[&str]) -> Vec<String> {
         let all = iter::once(&first).chain(others).zip(1..);
         let all: Vec<_> =
-            all.map(|(at, inode)| Listener { at: at.parse().unwrap(), inode }).collect();
+            all.map(|(at, inode)| Listener { at: at.parse().unwrap(), inode, uid: 0 }).collect();
         ways(&all, &[1].into(), 80).iter().map(SocketAddr::to_string).collect()
     }
 
@@ -303,13 +342,12 @@ mod tests {
         let known = listeners("/proc/self/net/tcp").into_iter().find(|it| it.at == at).unwrap();
         let nobody = u64::MAX;
         let processes = |rest: i32| iter::once(own).chain(iter::once_with(move || rest));
-        let held = |among: &[u64]| {
-            held(processes(i32::MAX), &among.iter().copied().collect(), Hidden::MayHoldAll)
-        };
+        let held = |among: &[u64]| held(processes(i32::MAX), &among.iter().copied().collect());
         assert_eq!(held(&[known.inode, nobody]), [known.inode].into());
-        assert_eq!(held(&[nobody]), [].into(), "a process that has ended hides no sockets");
+        assert_eq!(held(&[nobody]), [].into());
+        assert!(!is_hidden(i32::MAX), "a process that has ended hides no sockets");
         let further = iter::once(own)
             .chain(iter::once_with(|| unreachable!("the listener was found already")));
-        assert_eq!(super::held(further, &[known.inode].into(), Hidden::HoldsNone).len(), 1);
+        assert_eq!(super::held(further, &[known.inode].into()).len(), 1);
     }
 }

@@ -74,7 +74,7 @@ pub(super) async fn probe(
 async fn ways(inner: &Arc<Inner>, task: TaskId, port: u16) -> Result<Vec<Way>, Answer> {
     let looking = Arc::clone(inner);
     // If the search fails, the probe must not report a healthy task as unhealthy.
-    let found = blocking(move || connect::ways(&looking, task, port, Hidden::MayHoldAll)).await;
+    let found = blocking(move || connect::ways(&looking, task, port, Hidden::MayHold)).await;
     found.map_err(|failure| match failure {
         Failure::NotListening { port, ports, .. } => Answer::Failed(silence(port, &ports)),
         failure => Answer::Unknown(failure.to_line()),

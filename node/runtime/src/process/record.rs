@@ -9,10 +9,12 @@
 //! - `start-NAME.pid` names the process of a sidecar or init container.
 //! - `statuses` has the statuses of the containers of a pod.
 //! - `input` exists if clients can attach to the program.
+//! - `listeners` has the sockets that listened before the start, if the daemon may not see all processes.
 //!
 //! The files need no sync: after a power cut no process of the task is running,
 //! and a missing or damaged record simply means that the task is lost.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -149,6 +151,14 @@ impl RunDir {
 
     pub(super) fn write_input(&self, input: Input) -> io::Result<()> {
         if input == Input::Closed { Ok(()) } else { write(&self.0, "input", &input) }
+    }
+
+    pub(super) fn earlier_listeners(&self) -> io::Result<BTreeSet<u64>> {
+        read(&self.0.join("listeners"))
+    }
+
+    pub(super) fn write_earlier_listeners(&self, inodes: &BTreeSet<u64>) -> io::Result<()> {
+        write(&self.0, "listeners", inodes)
     }
 
     pub(super) fn statuses(&self) -> io::Result<Vec<ContainerStatus>> {

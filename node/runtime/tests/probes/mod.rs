@@ -231,3 +231,49 @@ async fn ends_with_its_task(bench: ProcessBench) {
     let answer = asked(&bench, task, "true").await;
     assert!(matches!(answer, Answer::Unknown(_)), "{answer:?}");
 }
+
+/// Starts a task that listens on a free port as `user`, and returns the task and the port.
+async fn listens_as(bench: &ProcessBench, user: &str) -> (TaskId, u16) {
+    let server = r#"use IO::Socket::INET; $| = 1;
+        my $l = IO::Socket::INET->new(LocalAddr => "127.0.0.1", Listen => 9) or die $!;
+        print $l->sockport, "\n"; sleep 1000"#;
+    let launch = Launch::new(draw(), ["/usr/bin/perl", "-e", server]);
+    let task = started(bench, Launch { user: Some(user.to_owned()), ..launch }).await;
+    (task, bench.first_line(task).await.parse().unwrap())
+}
+
+#[test(needs(ROOT, PERL))]
+fn a_daemon_that_cannot_see_into_a_task_accepts_no_foreign_listener() {
+    use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+
+    let check = async || {
+        let bench = ProcessBench::new();
+        let (older, of_older) = listens_as(&bench, "1234:1234").await;
+        let (task, own) = listens_as(&bench, "1234:1234").await;
+        let (stranger, of_stranger) = listens_as(&bench, "4321:4321").await;
+        let visible = TcpListener::bind("127.0.0.1:0").unwrap();
+        let answer = |port| within(bench.runtime.probe(task, Arc::new(Check::Tcp { port }), GRACE));
+        assert_eq!(answer(own).await, Answer::Passed);
+        for port in [of_older, of_stranger, visible.local_addr().unwrap().port()] {
+            assert_eq!(
+                failed(answer(port).await),
+                format!("the task does not listen on port {port}")
+            );
+        }
+        for task in [older, task, stranger] {
+            ends(&bench, task).await;
+        }
+    };
+    // Each thread has its own capabilities, and passes them on to the threads that it starts.
+    let without_tracing = || {
+        let mut all = capabilities(None).unwrap();
+        all.effective.remove(CapabilitySet::SYS_PTRACE);
+        set_capabilities(None, all).unwrap();
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+            .block_on(check());
+    };
+    std::thread::scope(|scope| scope.spawn(without_tracing).join().unwrap());
+}

@@ -59,10 +59,13 @@ pub(super) fn run(
     let SupervisedTask { mut launch, log, exit_file } = task;
     let names = launch.companions().map(|(name, _apart)| name);
     let on_terminal = launch.inside.as_ref().is_some_and(|inside| inside.spec.tty);
-    let output =
-        Output::open(&launch, log, on_terminal, names).map_err(|error| Step::Log.failed(&error))?;
+    let has_init = launch.inside.as_ref().is_some_and(|inside| inside.spec.init);
+    let init_output = has_init.then(container::InitOutput::new).transpose();
+    let init_output = init_output.map_err(|error| Step::Log.failed(&error.into()))?;
+    let output = Output::open(&launch, log, on_terminal, init_output.as_ref(), names)
+        .map_err(|error| Step::Log.failed(&error))?;
     let terminal = on_terminal.then(|| terminal_path(&output.own().stdout).ok()).flatten();
-    let shared = SharedNamespaces::make(&launch, terminal.as_deref())?;
+    let shared = SharedNamespaces::make(&launch, terminal.as_deref(), init_output.as_ref())?;
     // Drop the contents of configs and secrets from memory. They are no longer needed, because later containers
     // get these files from the container that was just set up.
     launch.inside.as_mut().map(Inside::forget);

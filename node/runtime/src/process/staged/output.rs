@@ -20,6 +20,7 @@ use rustix::process::{
     set_parent_process_death_signal,
 };
 
+use crate::container::InitOutput;
 use crate::logs::{LogStream, LogWriter};
 use crate::process::children::Children;
 use crate::process::console::Console;
@@ -47,7 +48,8 @@ pub(super) struct Ends {
     pub(super) stderr: File,
     /// The program's standard input, if attached clients write to it through a pipe.
     pub(super) stdin: Option<OwnedFd>,
-    /// The supervisor's own descriptors for `stdout` and `stderr`. Empty for the task's own program.
+    /// The supervisor's own descriptors for `stdout` and `stderr`. For the task's own program, those that keep the
+    /// pipes of its init process open.
     inlets: Vec<Inlet>,
 }
 
@@ -85,6 +87,7 @@ impl Output {
         launch: &LaunchRecord,
         log: LogWriter,
         on_terminal: bool,
+        init_output: Option<&InitOutput>,
         sidecars: impl Iterator<Item = &'a str>,
     ) -> io::Result<Self> {
         let mut from = Vec::new();
@@ -109,6 +112,13 @@ impl Output {
         if let Some(Terminal { master, slave }) = terminal {
             from.push((Source::own(out), File::from(master)));
             to[0] = Ends::new(slave.try_clone()?.into(), slave.into());
+        }
+        if let Some(init_output) = init_output {
+            for (descriptor, stream) in [("1", out), ("2", if on_terminal { out } else { err })] {
+                let (reading, writing) = init_output.ends(descriptor)?;
+                from.push((Source::own(stream), reading));
+                to[0].inlets.push(Inlet(writing));
+            }
         }
         let writer = Writer::start(&mut to, &mut notes, &mut from, console, || Ok(log))?;
         Ok(Self { to, notes, from, writer })

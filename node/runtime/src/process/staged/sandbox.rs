@@ -23,7 +23,7 @@ pub(in crate::process) fn run(
     let SupervisedTask { mut launch, log, exit_file } = task;
     log.finish();
     launch.inside.iter_mut().for_each(|it| it.spec.mounts.clear());
-    let shared = SharedNamespaces::make(&launch, None)?;
+    let shared = SharedNamespaces::make(&launch, None, None)?;
     let shared = shared.ok_or_else(|| Step::Isolate.failed(&io::ErrorKind::InvalidInput.into()))?;
     let (keeper, at) = (shared.keeper(), wall_clock());
     record_start(dir, keeper, at, Stage::Program).map_err(|error| Step::Record.failed(&error))?;

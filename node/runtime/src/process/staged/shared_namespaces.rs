@@ -12,6 +12,7 @@ use rustix::process::{Pid, PidfdFlags, geteuid, pidfd_open};
 use rustix::thread::UnshareFlags;
 use swarm_model::runtime::Namespace;
 
+use crate::container::InitOutput;
 use crate::process::container_spawn;
 use crate::process::fork::leave;
 use crate::process::isolate::{self, Init};
@@ -35,6 +36,7 @@ impl SharedNamespaces {
     pub(super) fn make(
         launch: &LaunchRecord,
         terminal: Option<&Path>,
+        init_output: Option<&InitOutput>,
     ) -> Result<Option<Self>, StartError> {
         // Without root the host name cannot be set.
         let named = launch.hostname.is_some() && geteuid().is_root();
@@ -49,7 +51,7 @@ impl SharedNamespaces {
         }
         let (read, write) = pipe_with(PipeFlags::CLOEXEC).map_err(|error| failed(error.into()))?;
         let keeper = Init::fork(|| {
-            if let Err(error) = set_up(launch, terminal) {
+            if let Err(error) = set_up(launch, terminal, init_output) {
                 File::from(write).write_all(&error.to_bytes()).ok();
                 leave(127);
             }
@@ -88,9 +90,13 @@ impl SharedNamespaces {
 }
 
 /// Runs in the process that keeps the namespaces.
-fn set_up(launch: &LaunchRecord, terminal: Option<&Path>) -> Result<(), StartError> {
+fn set_up(
+    launch: &LaunchRecord,
+    terminal: Option<&Path>,
+    init_output: Option<&InitOutput>,
+) -> Result<(), StartError> {
     if let Some(inside) = &launch.inside {
-        return container_spawn::set_up(launch, inside, terminal);
+        return container_spawn::set_up(launch, inside, terminal, init_output);
     }
     isolate::enter(&launch.namespaces).map_err(|error| Step::Isolate.failed(&error))?;
     network::enter(launch).map_err(|error| Step::Network.failed(&error))?;

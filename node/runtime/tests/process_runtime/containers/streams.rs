@@ -29,6 +29,28 @@ async fn a_program_of_another_user_opens_its_streams_by_name() {
 }
 
 #[test(one_thread, needs(CONTAINERS))]
+async fn the_streams_of_an_init_process_lead_to_the_log() {
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let write = "exec >/dev/null; echo out >/proc/1/fd/1 && echo err >>/proc/1/fd/2";
+    let is_hidden = "! cat /proc/1/exe 2>&1 && ! touch /proc/1/fd/3 2>&1";
+    for (user, privileged, then) in [
+        ("0", false, is_hidden),
+        ("web", false, is_hidden),
+        ("web", true, "unshare -Urpfm mount -t proc proc /tmp"),
+    ] {
+        let script = format!("{write} && {then}");
+        let launch = image.with(&script, |it| (it.init, it.privileged) = (true, privileged));
+        let launch = Launch { user: Some(user.to_owned()), ..launch };
+        let task = launch.task;
+        let code = bench.run(launch).await.code;
+        assert_eq!(bench.output(task, LogStream::Stderr).await, ["err"], "{user}: {then}");
+        assert_eq!(bench.output(task, LogStream::Stdout).await, ["out"], "{user}: {then}");
+        assert_eq!(code, Some(0), "{user}: {then}");
+        within(bench.runtime.remove(task)).await.unwrap();
+    }
+}
+
+#[test(one_thread, needs(CONTAINERS))]
 async fn probes_and_programs_of_exec_own_their_pipes_and_nothing_else() {
     let (bench, image) = (ProcessBench::new(), Image::new());
     let launch = Launch { user: Some("web".to_owned()), ..image.shell("exec sleep 1000") };
