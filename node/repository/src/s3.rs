@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -24,6 +25,9 @@ const SLOWEST: u64 = 8 << 10;
 const CANCEL_WITHIN: Duration = Duration::from_millis(100);
 /// The most pages of a listing, each with up to 1,000 entries.
 const PAGES_MAX: usize = 1000;
+const FIRST_REGION: &str = "us-east-1";
+/// A server may correct the style of the address, and then the region.
+const CORRECTIONS_MAX: usize = 2;
 
 /// The address of a bucket, and its key.
 #[derive(Clone, Default)]
@@ -52,9 +56,63 @@ impl fmt::Debug for S3Settings {
 #[derive(Debug)]
 pub struct S3 {
     settings: S3Settings,
+    route: Mutex<Route>,
     web: Web,
     runtime: Handle,
     control: Control,
+}
+
+/// How requests reach the bucket. It begins as the settings say, and follows the corrections of the server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Route {
+    endpoint: String,
+    region: String,
+    /// Whether the bucket is named in the host, and not in the path.
+    is_virtual: bool,
+}
+
+fn amazon(region: &str) -> String {
+    format!("https://s3.{region}.amazonaws.com")
+}
+
+/// Whether `text` can be a part of a host name.
+fn is_label(text: &str) -> bool {
+    (1..64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
+}
+
+impl Route {
+    /// The origin and the path of the object `key`.
+    fn locate(&self, bucket: &str, key: &str) -> (String, String) {
+        let (origin, path) = match self.is_virtual {
+            true => (self.endpoint.replacen("://", &format!("://{bucket}."), 1), key.to_owned()),
+            false => (self.endpoint.clone(), join(bucket, key)),
+        };
+        (origin, format!("/{}", encode(&path).replace("%2F", "/")))
+    }
+
+    /// The other route that the refusal `xml` asks for. No answer can lead to another provider.
+    fn corrected(&self, bucket: &str, xml: &str) -> Option<Self> {
+        let (mut new, is_amazon) = (self.clone(), self.endpoint == amazon(&self.region));
+        match text(xml, "Code").as_str() {
+            "AuthorizationHeaderMalformed" => new.region = text(xml, "Region"),
+            "PermanentRedirect" if is_amazon => {
+                // The host ends with `s3.REGION`, `s3-REGION` or `s3`.
+                let host = text(xml, "Endpoint");
+                let last = host.strip_suffix(".amazonaws.com")?.rsplit('.').next()?;
+                let region = if last == "s3" { FIRST_REGION } else { last };
+                new.region = region.trim_start_matches("s3-").to_owned();
+            }
+            // Alibaba and Tencent.
+            "SecondLevelDomainForbidden" | "PathStyleDomainForbidden" => {
+                new.is_virtual = is_label(bucket);
+            }
+            _ => return None,
+        }
+        if is_amazon {
+            new.endpoint = amazon(&new.region);
+        }
+        (is_label(&new.region) && new != *self).then_some(new)
+    }
 }
 
 fn encode(text: &str) -> String {
@@ -92,10 +150,10 @@ impl S3 {
     /// When the endpoint is not a URL.
     pub fn new(mut settings: S3Settings, runtime: Handle, control: Control) -> Result<Self, Error> {
         if settings.region.is_empty() {
-            settings.region = "us-east-1".to_owned();
+            settings.region = FIRST_REGION.to_owned();
         }
         if settings.endpoint.is_empty() {
-            settings.endpoint = format!("https://s3.{}.amazonaws.com", settings.region);
+            settings.endpoint = amazon(&settings.region);
         }
         let mut url = WebUrl::parse(&settings.endpoint).map_err(Error::Unavailable)?;
         if url.path != "/" || url.login.is_some() {
@@ -106,12 +164,20 @@ impl S3 {
         // The signature covers the header `Host`, which has no default port.
         url.port.take_if(|it| *it == if url.scheme == "https" { 443 } else { 80 });
         settings.endpoint = url.origin().to_ascii_lowercase();
-        Ok(Self { settings, web: Web::new(""), runtime, control })
+        let (endpoint, region) = (settings.endpoint.clone(), settings.region.clone());
+        let route = Mutex::new(Route { endpoint, region, is_virtual: false });
+        Ok(Self { settings, route, web: Web::new(""), runtime, control })
     }
 
-    fn sign(&self, method: &str, path: &str, query: &str, body: &[u8]) -> Vec<(String, String)> {
+    fn sign(
+        &self,
+        (endpoint, region): (&str, &str),
+        method: &str,
+        (path, query): (&str, &str),
+        body: &[u8],
+    ) -> Vec<(String, String)> {
         let mut signed = "host;x-amz-content-sha256;x-amz-date".to_owned();
-        let S3Settings { endpoint, region, access_key, secret_key, .. } = &self.settings;
+        let S3Settings { access_key, secret_key, .. } = &self.settings;
         let (host, hash, now) =
             (endpoint.rsplit('/').next().unwrap_or_default(), Id::of(body), now());
         let day = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
@@ -155,8 +221,39 @@ impl S3 {
         body: Bytes,
     ) -> io::Result<Bytes> {
         let S3Settings { endpoint, bucket, .. } = &self.settings;
-        let path = format!("/{}", encode(&join(bucket, key)).replace("%2F", "/"));
-        let mut headers = self.sign(method, &path, query, &body);
+        let known = || self.route.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut route, mut corrections) = (known().clone(), 0..CORRECTIONS_MAX);
+        let answer = loop {
+            let answer = self.send(&route, method, (key, query), range, body.clone())?;
+            let refusal = (300..500).contains(&answer.status).then_some(&answer.body);
+            let other =
+                refusal.and_then(|it| route.corrected(bucket, &String::from_utf8_lossy(it)));
+            match other.zip(corrections.next()) {
+                Some((other, _)) => route = other,
+                None => break answer,
+            }
+            known().clone_from(&route);
+        };
+        match answer.status {
+            200 if range.is_some_and(|(offset, _)| offset > 0) => {
+                Err(io::Error::other(format!("{endpoint} does not serve parts of objects")))
+            }
+            200..300 => Ok(answer.body),
+            416 if range.is_some() => Ok(Bytes::new()),
+            _ => Err(self.refusal(&answer)),
+        }
+    }
+
+    fn send(
+        &self,
+        route: &Route,
+        method: &str,
+        (key, query): (&str, &str),
+        range: Option<(u64, usize)>,
+        body: Bytes,
+    ) -> io::Result<WebAnswer> {
+        let (endpoint, path) = route.locate(&self.settings.bucket, key);
+        let mut headers = self.sign((&endpoint, &route.region), method, (&path, query), &body);
         if let Some((offset, length)) = range {
             headers.push((
                 "range".to_owned(),
@@ -164,7 +261,7 @@ impl S3 {
             ));
         }
         let url = format!("{endpoint}{path}{}{query}", if query.is_empty() { "" } else { "?" });
-        let (offset, length) = range.unwrap_or((0, body.len()));
+        let length = range.map_or(body.len(), |(_, length)| length);
         let within = PATIENCE + Duration::from_secs(length as u64 / SLOWEST);
         let answer = self.runtime.block_on(async {
             let mut sent = self.web.send(method, &url, &headers, body, (within, READ_MAX));
@@ -175,15 +272,7 @@ impl S3 {
                 self.control.check().map_err(io::Error::other)?;
             }
         });
-        let answer = answer.map_err(|why| io::Error::other(format!("{endpoint}: {why}")))?;
-        match answer.status {
-            200 if offset > 0 => {
-                Err(io::Error::other(format!("{endpoint} does not serve parts of objects")))
-            }
-            200..300 => Ok(answer.body),
-            416 if range.is_some() => Ok(Bytes::new()),
-            _ => Err(self.refusal(&answer)),
-        }
+        answer.map_err(|why| io::Error::other(format!("{endpoint}: {why}")))
     }
 
     fn refusal(&self, WebAnswer { status, body, .. }: &WebAnswer) -> io::Error {
@@ -277,5 +366,69 @@ impl Backend for S3 {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    fn refusal(code: &str, element: &str, value: &str) -> String {
+        format!("<Error><Code>{code}</Code><{element}>{value}</{element}></Error>")
+    }
+
+    #[test]
+    fn a_refusal_corrects_the_address_but_leads_to_no_other_provider() {
+        let check = |endpoint: &str, xml: String, expect: Option<&str>| {
+            let (endpoint, region) = (endpoint.to_owned(), "eu-west-3".to_owned());
+            let new = Route { endpoint, region, is_virtual: false }.corrected("b", &xml);
+            let url = new.map(|it| it.locate("b", "a/k")).map(|(origin, path)| origin + &path);
+            assert_eq!(url.as_deref(), expect, "{xml}");
+        };
+        let (aws, other) = (&amazon("eu-west-3"), "https://store.example");
+        let moved = |host| refusal("PermanentRedirect", "Endpoint", host);
+        let ireland = Some("https://s3.eu-west-1.amazonaws.com/b/a/k");
+        check(aws, moved("b.s3.eu-west-1.amazonaws.com"), ireland);
+        check(aws, moved("b.s3-eu-west-1.amazonaws.com"), ireland);
+        check(aws, moved("s3.amazonaws.com"), Some("https://s3.us-east-1.amazonaws.com/b/a/k"));
+        check(aws, moved("b.store.example"), None);
+        check(other, moved("b.s3.eu-west-1.amazonaws.com"), None);
+        check(aws, refusal("AuthorizationHeaderMalformed", "Region", "eu-west-1"), ireland);
+        check(aws, refusal("AuthorizationHeaderMalformed", "Region", "store.example/"), None);
+        for code in ["SecondLevelDomainForbidden", "PathStyleDomainForbidden"] {
+            check(other, refusal(code, "Message", ""), Some("https://b.store.example/a/k"));
+        }
+    }
+
+    #[test]
+    fn the_region_is_learnt_once_from_the_server() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let serve = move || {
+            let answer = |stream: io::Result<std::net::TcpStream>| {
+                let stream = stream.unwrap();
+                let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                let head: String = lines.take_while(|it| !it.is_empty()).collect();
+                let (status, body) = match head.contains("/garage/s3/aws4_request") {
+                    true => (200, "data".to_owned()),
+                    false => (400, refusal("AuthorizationHeaderMalformed", "Region", "garage")),
+                };
+                let head = format!("connection: close\r\ncontent-length: {}", body.len());
+                write!(&stream, "HTTP/1.1 {status} X\r\n{head}\r\n\r\n{body}").unwrap();
+                status
+            };
+            listener.incoming().take(3).map(answer).collect::<Vec<_>>()
+        };
+        let (server, runtime) =
+            (std::thread::spawn(serve), tokio::runtime::Runtime::new().unwrap());
+        let settings = S3Settings { endpoint, bucket: "b".to_owned(), ..S3Settings::default() };
+        let bucket = S3::new(settings, runtime.handle().clone(), Control::default()).unwrap();
+        for _twice in 0..2 {
+            assert_eq!(bucket.read("config", 0, 9).unwrap(), b"data");
+        }
+        assert_eq!(server.join().unwrap(), [400, 200, 200]);
     }
 }
