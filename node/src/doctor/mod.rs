@@ -41,6 +41,7 @@ pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     findings.extend(disk::check(&inputs.data_dir));
     findings.extend(volumes::check(&inputs.data_dir));
     findings.extend(volumes::of_former_nodes(&inputs.data_dir));
+    findings.extend(volumes::locks(&inputs.data_dir));
     // A locked node has not opened its port yet.
     if !crate::autolock::is_locked(&inputs.data_dir) {
         findings.extend(network::check(inputs));

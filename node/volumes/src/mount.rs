@@ -15,6 +15,8 @@ use rustix::io::Errno;
 use rustix::mount::{self, MountFlags, MountPropagationFlags, UnmountFlags};
 use swarm_model::file_system::FileSystem;
 
+use crate::mount_points::local_locks_note;
+
 /// The options that are flags of the system call: the option that sets each flag, and the one that clears it.
 const FLAGS: [(&str, &str, MountFlags); 11] = [
     ("ro", "rw", MountFlags::RDONLY),
@@ -33,6 +35,7 @@ const FLAGS: [(&str, &str, MountFlags); 11] = [
 const NOT_FOR_KERNEL: [&str; 7] = ["defaults", "nofail", "_netdev", "auto", "noauto", "bg", "fg"];
 /// Asks for the newest version of NFS that the server has, as `mount.nfs` does.
 const ANY_VERSION: &str = "vers=auto";
+const WITHOUT_LOCKS: &str = "vers=3,nolock";
 
 /// Why a file system was not mounted. No message has the options, which may contain a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -133,6 +136,7 @@ pub fn unmount(at: &Path) -> io::Result<()> {
     if is_mounted(at) {
         mount::unmount(at, UnmountFlags::DETACH)?;
     }
+    fs::remove_file(local_locks_note(at)).ok();
     match fs::remove_dir(at) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
@@ -183,22 +187,36 @@ fn attach(file_system: &FileSystem, at: &Path) -> Result<(), MountError> {
         )
     };
     match options.data.contains(&ANY_VERSION) {
-        true => negotiate(Path::new("/run/rpc.statd.pid").exists(), attempt)
-            .map_err(|error| explain(file_system, error)),
+        true => {
+            let version = negotiate(Path::new("/run/rpc.statd.pid").exists(), attempt);
+            note_locks(version.map_err(|error| explain(file_system, error))?, file_system, at);
+            Ok(())
+        }
         false => attempt("").map_err(|error| explain(file_system, error)),
     }
 }
 
-/// Calls `attempt` with each version of NFS, until the server has one. Without rpc.statd, each lock of version 3
-/// would fail.
-fn negotiate(has_statd: bool, attempt: impl Fn(&str) -> Result<(), Errno>) -> Result<(), Errno> {
+/// Leaves a note for `swarm doctor` if the mount at `at` has local locks that its options have not asked for.
+fn note_locks(version: &str, file_system: &FileSystem, at: &Path) {
+    if version == WITHOUT_LOCKS && !Options::of(&file_system.options).data.contains(&"nolock") {
+        fs::write(local_locks_note(at), source(file_system)).ok();
+    }
+}
+
+/// Calls `attempt` with each version of NFS, until the server has one, and returns that version. Without
+/// rpc.statd, each lock of version 3 would fail.
+fn negotiate(
+    has_statd: bool,
+    attempt: impl Fn(&str) -> Result<(), Errno>,
+) -> Result<&'static str, Errno> {
     for version in ["vers=4.2", "vers=4.1", "vers=4.0"] {
         match attempt(version) {
             Err(Errno::PROTONOSUPPORT | Errno::INVAL | Errno::NOENT | Errno::PERM) => {}
-            done => return done,
+            done => return done.map(|()| version),
         }
     }
-    attempt(if has_statd { "vers=3" } else { "vers=3,nolock" })
+    let oldest = if has_statd { "vers=3" } else { WITHOUT_LOCKS };
+    attempt(oldest).map(|()| oldest)
 }
 
 /// The address of `server`, because the kernel resolves no names. IPv4 comes first, as in Docker.
@@ -265,9 +283,27 @@ mod tests {
                 } else {
                     Err(Errno::PROTONOSUPPORT)
                 }),
-                Ok(())
+                Ok(options)
             );
         }
+    }
+
+    #[test]
+    fn local_locks_are_reported_while_mounted_unless_they_were_asked_for() {
+        let dir = tempfile::tempdir().unwrap();
+        let (at, listed) =
+            (dir.path().join("1"), || crate::mount_points::with_local_locks(dir.path()));
+        let share = |options: &str| {
+            let [kind, device, options] = ["nfs", "nas:/db", options].map(str::to_owned);
+            FileSystem { kind, device, options }
+        };
+        note_locks("vers=3", &share(ANY_VERSION), &at);
+        note_locks(WITHOUT_LOCKS, &share("nolock,vers=auto"), &at);
+        assert!(listed().is_empty());
+        note_locks(WITHOUT_LOCKS, &share(ANY_VERSION), &at);
+        assert_eq!(listed(), ["nas:/db"]);
+        unmount(&at).unwrap();
+        assert!(listed().is_empty());
     }
 
     #[test]
