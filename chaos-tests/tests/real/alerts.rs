@@ -3,6 +3,7 @@
 mod deferral;
 mod originals;
 pub(crate) mod receiver;
+mod tenant_limits;
 mod tenants;
 
 use anyhow::{Result, ensure};
