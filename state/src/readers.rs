@@ -1,19 +1,14 @@
 //! Checks that every member of a cluster can read a command before it is proposed.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use serde::Serialize;
 use swarm_model::command::Op;
 use swarm_model::encoding::{Format, beyond};
 use swarm_model::id::NodeId;
+pub use swarm_model::node::SETTLED;
 use swarm_model::node::{Node, Reachability};
 use swarm_model::view::View;
-
-/// Before the leader writes a new kind of record on its own initiative, all members must have been able to read
-/// that kind for this long. Until then, a failed upgrade may still revert a node to the old program, which would
-/// stop at such a record.
-pub const SETTLED: Duration = Duration::from_secs(600);
 
 /// Checks whether a member runs a program that cannot read `value`, which is encoded in `format`. If so, returns
 /// the reason for refusing the value. Members that are down are included, because they would stop at the record

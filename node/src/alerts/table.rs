@@ -3,10 +3,9 @@
 use swarm_model::alert::{AlertEdit, AlertProblem};
 use swarm_model::command::Op;
 use swarm_model::encoding::{Format, beyond};
-use swarm_model::node::{Node, Reachability};
+use swarm_model::node::Node;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_state::readers::SETTLED;
 
 use crate::core::Core;
 
@@ -35,11 +34,7 @@ pub(super) fn keep_storable(view: &View, now: Timestamp, problems: &mut Vec<Aler
 /// Whether all members read `format`. Its first use keeps older programs from reading the state, so that waits
 /// while a node may just have been upgraded.
 fn all_keep(view: &View, now: Timestamp, format: Format, is_used: bool) -> bool {
-    let is_settled = |node: &Node| {
-        node.status.incarnation.boot() == 1
-            || node.status.reachability == Reachability::Down
-            || now.since(node.meta.updated_at) >= SETTLED
-    };
+    let is_settled = |node: &Node| node.unsettled_until().is_none_or(|end| end <= now);
     view.nodes.values().all(|it| !it.description.predates(format) && (is_used || is_settled(it)))
 }
 
@@ -60,7 +55,7 @@ mod tests {
 
     use swarm_model::fuzz::sample;
     use swarm_model::id::{Incarnation, NodeId};
-    use swarm_model::node::Role;
+    use swarm_model::node::{Reachability, Role, SETTLED};
 
     use super::*;
 

@@ -19,6 +19,11 @@ use crate::taint::Taints;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
+/// Before the leader writes a new kind of record on its own initiative, all members must have been able to read
+/// that kind for this long. Until then, a failed upgrade may still revert a node to the old program, which would
+/// stop at such a record.
+pub const SETTLED: Duration = Duration::from_secs(600);
+
 /// The engine label of a node whose daemon does not run as root. Its value is `true`.
 pub const ROOTLESS_LABEL: &str = "swarm.rootless";
 /// The label of a node that has root, but cannot give containers a user namespace. A field cannot say this: an
@@ -365,6 +370,13 @@ pub struct Node {
 }
 
 impl Node {
+    /// The time until which the node may still return from a failed upgrade: see [`SETTLED`].
+    pub fn unsettled_until(&self) -> Option<Timestamp> {
+        let is_restarted = self.status.incarnation.boot() > 1;
+        let is_down = self.status.reachability == Reachability::Down;
+        (is_restarted && !is_down).then(|| self.meta.updated_at.after(SETTLED))
+    }
+
     /// Whether the node's link is metered.
     pub fn is_metered(&self) -> bool {
         self.spec.link == NodeLink::Metered

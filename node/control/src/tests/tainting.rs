@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;
-use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::id::{Incarnation, NodeId, ServiceId};
 use swarm_model::labels::Labelled as _;
-use swarm_model::node::ROOTLESS_LABEL;
+use swarm_model::node::{ROOTLESS_LABEL, SETTLED};
 use swarm_model::released_labels::{Field as _, TAINT_PREFIX};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
@@ -217,4 +217,19 @@ fn a_global_job_selects_nodes_by_a_label_without_a_value() {
         let id = global_job(&mut cluster, name, template);
         assert_eq!(outcome(&cluster, id), ("complete", vec![at]), "{rule}");
     }
+}
+
+#[test]
+fn a_run_is_narrowed_only_when_no_upgrade_can_go_back() {
+    let mut cluster = Cluster::new(2);
+    let node = cluster.view().nodes[&cluster.nodes[0]].clone();
+    let (id, incarnation) = (node.id, Incarnation::of_boot(2, 0));
+    let (description, addr) = (node.description.clone(), node.status.addr.clone());
+    cluster.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is known");
+    taint(&mut cluster, id, "big:NoSchedule");
+    let (began, job) = (cluster.now, global_job(&mut cluster, "job", template("once")));
+    assert_eq!(outcome(&cluster, job), ("active", vec![0, 1]));
+    cluster.settle();
+    assert_eq!(outcome(&cluster, job), ("complete", vec![1]));
+    assert!(cluster.now >= began.after(SETTLED));
 }

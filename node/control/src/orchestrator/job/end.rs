@@ -19,6 +19,7 @@ use super::super::failure_text::end;
 use super::super::slot::{Next, SlotPlan};
 use super::attempt::still_there;
 use super::held_up_by;
+use super::narrow::waits_until;
 use crate::enforcer::{meets_constraints, takes};
 use crate::node_names::NodeNames;
 use crate::outlook::why_not;
@@ -100,6 +101,9 @@ fn stranded(round: &mut Round<'_, '_>, run: &Run) -> Option<RunPhase> {
         let Some(node) = view.nodes.get(&node) else { continue };
         let is_open = takes(view, service, node) && meets_constraints(service, node);
         if is_open || view.tasks_in(service.id, slot).any(|task| still_there(view, task)) {
+            return None;
+        }
+        if !crate::taints::admits(view, service, node) && waits_until(round.facts).is_some() {
             return None;
         }
         since = since.max(node.meta.updated_at);

@@ -7,10 +7,12 @@ use swarm_model::job::{Run, RunPhase};
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::taint::Effect;
+use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use super::super::Round;
 use super::attempt::still_there;
+use crate::round_context::RoundContext;
 use crate::taints::{admits, can_narrow_runs, effect_on_new};
 
 /// Narrows the active runs of the job, and ends those that would have no node. Returns whether a run changes.
@@ -19,6 +21,10 @@ pub(super) fn narrow(round: &mut Round<'_, '_>) -> bool {
     for run in view.runs_of(service.id).filter(|it| it.is_active() && !it.nodes.is_empty()) {
         let without = barred(view, service, run);
         if without.is_empty() || !can_narrow_runs(view) {
+            continue;
+        }
+        if let Some(end) = waits_until(round.facts) {
+            round.wake(end);
             continue;
         }
         changes = true;
@@ -31,6 +37,12 @@ pub(super) fn narrow(round: &mut Round<'_, '_>) -> bool {
         }
     }
     changes
+}
+
+/// The time before which no run is narrowed: after a failed upgrade, a node would stop at that decision.
+pub(super) fn waits_until(facts: RoundContext<'_>) -> Option<Timestamp> {
+    let unsettled = facts.view.nodes.values().filter_map(|it| it.unsettled_until());
+    unsettled.max().filter(|end| *end > facts.now && can_narrow_runs(facts.view))
 }
 
 /// The nodes on which the run can no longer succeed. Only `NoExecute` stops a task that a node already has.
