@@ -19,7 +19,7 @@ use swarm_model::id::RequestId;
 use swarm_model::meta::Version;
 use swarm_model::namespace::Namespace;
 use swarm_model::record::RecordEdit;
-use swarm_model::tenant::NamespaceEdit;
+use swarm_model::tenant::{NamespaceEdit, TrustRule};
 use swarm_model::view::View;
 
 /// The key of the record that has a [`Taken`] for each namespace.
@@ -196,6 +196,11 @@ async fn namespaces(
         match serde_json::from_str::<Offer>(text) {
             Ok(mut offer) => {
                 offer.spec.name = name.clone();
+                // An older member would refuse the whole change, which may also revoke a key.
+                if !view.all_run("0.13.0") {
+                    let rules = std::mem::take(&mut offer.spec.trust).into_iter();
+                    offer.spec.trust.extend(rules.map(|it| TrustRule { signatures: None, ..it }));
+                }
                 wanted.retain(|it| {
                     it.offer.spec.name != offer.spec.name || it.offer.number != offer.number
                 });
