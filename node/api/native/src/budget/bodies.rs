@@ -85,6 +85,10 @@ async fn collect(mut body: Body, most: usize, room: Option<usize>) -> Result<Byt
             return Err(too_large(most));
         }
         whole.extend_from_slice(&piece);
+        // A fast client would keep the thread for megabytes, while no other socket is read.
+        if room.is_some() {
+            yield_now().await;
+        }
     }
 }
 
