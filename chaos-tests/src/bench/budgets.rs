@@ -12,6 +12,7 @@ use http::Method;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use swarm_model::node::Role;
+use swarm_net::task::TaskGroup;
 use tokio::time::{sleep, timeout};
 
 use super::kube_client::{KubeClient, Server};
@@ -206,8 +207,18 @@ async fn load(
     statuses
 }
 
-/// The times of a small read, a hundred times a second.
+/// The times of a small read, a hundred times a second. The reader has a thread of its own: on that of the costly
+/// clients, its times would include their encryption.
 async fn reads(server: &Server, time: Duration) -> Result<Samples> {
+    let server = Server { tasks: TaskGroup::new(), ..server.clone() };
+    let read = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(timed_reads(&server, time))
+    };
+    tokio::task::spawn_blocking(read).await?
+}
+
+async fn timed_reads(server: &Server, time: Duration) -> Result<Samples> {
     let (mut client, mut times) = (server.connect().await?, Samples::new());
     let (path, began) = (format!("{MAPS}/a"), Stopwatch::start());
     while began.elapsed() < time {

@@ -14,6 +14,7 @@ use swarm_net::task::TaskGroup;
 use crate::traffic::Namespace;
 
 /// A server that the benchmark has started.
+#[derive(Clone)]
 pub(super) struct Server {
     pub(super) network: Namespace,
     pub(super) port: u16,
