@@ -11,7 +11,7 @@ use swarm_chaos::sim::chance::Chance;
 use swarm_chaos::sim::workload::{Settled, propose, service_spec};
 use swarm_chaos::sim::{Cluster, Shape};
 use swarm_gate::backend::Replica as _;
-use swarm_gate::{Gate, Pass};
+use swarm_gate::{Issuer, Pass};
 use swarm_model::command::Op;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::network::NetworkSpec;
@@ -91,8 +91,7 @@ async fn writes_task_changes_and_watches_cost_the_same_among_3_services_and_amon
     let network = NetworkSpec { name: "shop".parse()?, subnet, ..swarm_model::ingress::network() };
     write(&cluster, chance, Op::create_object(NETWORK, network.into())).await?;
     write(&cluster, chance, config(1 << 20, "hidden")?).await?;
-    let daemon = Pass::of_daemon(Gate::new(Arc::new(cluster.node(2)?)));
-    let pass = Pass::new(daemon.gate().clone(), daemon.caller().clone(), None);
+    let pass = Issuer::new(Arc::new(cluster.node(2)?)).daemon().selecting(None);
     let (mut least, mut created) = ([[u64::MAX; STEPS.len()]; 2], 0);
     for (size, least) in SIZES.into_iter().zip(&mut least) {
         for number in std::mem::replace(&mut created, size) + 1..=size {

@@ -1,37 +1,23 @@
-//! A handler sees the state through its caller's pass. Only the listed files make a wider one.
+//! A handler sees the state through its caller's pass. Only the listed files ask the gate for a wider one.
 
 use crate::expect_none;
 use crate::tree::files;
 
-const WIDENING: [&str; 4] = [".translating()", ".as_daemon()", "Pass::of_daemon(", "Pass::new("];
+const WIDENING: [&str; 2] = [".admit_translation()", ".admit_named("];
 
 /// Paths below `node/api`.
-const ALLOWED: [&str; 21] = [
-    // They identify callers, or start the daemon's own work.
+const ALLOWED: [&str; 8] = [
+    // They pass the call on.
     "native/src/state.rs",
     "native/src/translator.rs",
-    "native/src/federation/applier.rs",
-    "kubectl/src/node.rs",
-    "kubectl/src/controllers/runner.rs",
-    // They translate resources that they have authorized.
+    // The daemon's own work.
+    "kubectl/src/daemon/mod.rs",
+    // They serve or change only the Kubernetes objects that they have authorized.
     "native/src/access/namespaces.rs",
-    "native/src/access/rbac_sources.rs",
     "native/src/declarations/manifests.rs",
-    "native/src/declarations/plan.rs",
     "native/src/networks/addresses.rs",
     "kubectl/src/access.rs",
-    "kubectl/src/manifests.rs",
     "kubectl/src/proxy.rs",
-    // Definitions, webhooks, default classes and owners also apply to callers who cannot see them.
-    "kubectl/src/admission/client.rs",
-    "kubectl/src/admission/hook.rs",
-    "kubectl/src/discovery.rs",
-    "kubectl/src/owners.rs",
-    "kubectl/src/pipeline.rs",
-    // A request triggers a change that the daemon makes.
-    "native/src/cluster/migration.rs",
-    "kubectl/src/orphans.rs",
-    "kubectl/src/provided.rs",
 ];
 
 #[test]

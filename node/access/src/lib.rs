@@ -29,5 +29,5 @@ pub use denial::Denial;
 pub use filter::Filter;
 pub use judge::judge;
 pub use lens::{Lens, Selection};
-pub use need::{Need, admit, admit_named};
+pub use need::{Need, admit, admit_named, admit_translation};
 pub use rights::Rights;

@@ -103,3 +103,15 @@ pub fn admit_named(
     }
     Ok(Lens { namespaces, ..Lens::WHOLE })
 }
+
+/// Admits a change of Kubernetes objects. Its translation reads the whole state: the network of the pods, floating
+/// addresses, the binding of claims and the selectors of affinities span namespaces.
+///
+/// # Errors
+/// When the caller may change nothing.
+pub fn admit_translation(rights: &Rights) -> Result<Lens, Denial> {
+    if !rights.writes() {
+        return Err(rights.missing(&Action::new(UPDATE, OBJECTS, rights.home())));
+    }
+    Ok(Lens::WHOLE)
+}

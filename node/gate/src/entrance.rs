@@ -79,11 +79,6 @@ impl Gate {
         self.backend.mesh_addresses()
     }
 
-    /// The gate of a node.
-    pub fn new(backend: Arc<dyn Backend>) -> Self {
-        Self { backend, windows: Arc::default(), session: None }
-    }
-
     /// The user of a Unix socket.
     pub fn local(uid: u32) -> Caller {
         let is_owner = uid == 0 || uid == rustix::process::geteuid().as_raw();

@@ -20,6 +20,7 @@ mod entrance;
 pub mod federation;
 pub mod frontend;
 pub mod identity;
+mod issuer;
 pub mod kubeconfig;
 mod login;
 pub mod networks;
@@ -34,6 +35,7 @@ pub use self::calls::views::Views;
 #[cfg(doc)]
 use crate::backend::Backend;
 pub use entrance::{Gate, INVITATION, Proof, digest, new_secret};
+pub use issuer::Issuer;
 pub use login::Confirmed;
 pub use pass::Pass;
 pub use sessions::SessionPort;

@@ -44,7 +44,7 @@ pub struct Pass {
 impl Pass {
     /// A pass that shows what `caller` may read; nothing if the credential is not valid. Without a `selection`,
     /// the caller's default applies.
-    pub fn new(gate: Gate, caller: Caller, selection: Option<Selection>) -> Self {
+    pub(crate) fn new(gate: Gate, caller: Caller, selection: Option<Selection>) -> Self {
         let rights = Arc::new(gate.rights(&caller).unwrap_or_default());
         let home = || rights.home().cloned().map_or(Selection::Global, Selection::One);
         let selection = match selection.unwrap_or_else(home) {
@@ -55,13 +55,10 @@ impl Pass {
         Self { gate, caller, rights, selection, lens, is_named: false, window: OnceLock::new() }
     }
 
-    /// The pass for the daemon's own work.
-    pub fn of_daemon(gate: Gate) -> Self {
-        Self::new(
-            Gate { session: None, ..gate },
-            Gate::local(rustix::process::geteuid().as_raw()),
-            Some(Selection::All),
-        )
+    /// A pass of the same caller in other namespaces; for `None`, in the caller's default.
+    #[must_use]
+    pub fn selecting(&self, selection: Option<Selection>) -> Self {
+        Self::new(self.gate.clone(), self.caller.clone(), selection)
     }
 
     fn with(&self, rights: Arc<Rights>, lens: Lens, is_named: bool) -> Self {
@@ -94,11 +91,13 @@ impl Pass {
         Ok(self.with(rights, lens, true))
     }
 
-    /// The pass for translating resources. A translation reads the whole state, and gives each object its
-    /// namespace itself. The handler has to authorize the resources that the request names.
-    #[must_use]
-    pub fn translating(&self) -> Self {
-        self.with(self.rights.clone(), Lens::WHOLE, true)
+    /// The pass for a change of resources: see [`swarm_access::admit_translation`]. The handler has to authorize
+    /// the resources that the request names.
+    ///
+    /// # Errors
+    /// When the caller may change nothing.
+    pub fn admit_translation(&self) -> Result<Self, Denial> {
+        Ok(self.with(self.rights.clone(), swarm_access::admit_translation(&self.rights)?, true))
     }
 
     /// The caller's rights now.

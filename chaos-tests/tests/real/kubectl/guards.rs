@@ -73,6 +73,19 @@ fn side_doors_to_data_and_rights_are_closed() -> Result<()> {
     })
 }
 
+#[test(needs(SITE, KUBECTL))]
+fn manifests_are_admitted_although_the_socket_of_kubernetes_is_missing() -> Result<()> {
+    with_node(|node| {
+        node.stop()?;
+        node.run("rm -f n0/kube.sock; mkdir n0/kube.sock")?;
+        node.restart()?;
+        let owner = "{apiVersion: v1, kind: Secret, name: a, uid: '0123456789abcdefghjkmnpqr'}";
+        let name = format!("copy, ownerReferences: [{owner}]");
+        node.write("copy.yaml", object("v1", "PersistentVolumeClaim", &name, "spec: {}"))?;
+        node.refuses("swarm apply -f copy.yaml", "its data would be deleted")
+    })
+}
+
 fn a_copied_owner_deletes_no_data(node: &Node) -> Result<()> {
     let owned = |name: &str, uid: &str| {
         format!(

@@ -6,6 +6,8 @@ use super::manifests::{IDLE, SERVER, object, workload};
 use super::node::{Node, with_node};
 use super::webhook_server::WebhookServer;
 
+const EVE: &str = "kubectl --kubeconfig eve -n shop";
+
 /// A configuration with one webhook behind the Service `hook`.
 fn configuration(
     kind: &str,
@@ -39,6 +41,7 @@ fn webhooks_in_pods_see_every_way_into_the_cluster() -> Result<()> {
         node.rolled_out("deploy/web")?;
         node.says("kubectl get pods -l seen=once -o name", "^pod/web-")?;
         proxies_reach_pods(node)?;
+        start_editor(node)?;
 
         configure("Validating", "deny", "*", "pods/*")?;
         node.write("idle.yaml", workload("Deployment", "idle", IDLE, ""))?;
@@ -46,6 +49,9 @@ fn webhooks_in_pods_see_every_way_into_the_cluster() -> Result<()> {
         node.refuses("swarm apply -f idle.yaml", "denied the request: CREATE Pod .* once")?;
         node.refuses("kubectl exec deploy/web -- sh -c :", "CONNECT PodExecOptions v1 pods exec")?;
         node.refuses("kubectl delete pods -l app=web", "denied the request: DELETE Pod")?;
+        // The editor sees neither the webhook nor its pod.
+        node.refuses(&format!("{EVE} exec deploy/web -- sh -c :"), "CONNECT PodExecOptions v1")?;
+        node.refuses(&format!("{EVE} apply -f idle.yaml"), "denied the request: CREATE Pod")?;
 
         node.apply(&configuration("Validating", "", "warn", "*", "configmaps"), "own")?;
         node.refuses("kubectl create configmap untrusted", "failed calling webhook .*authority")?;
@@ -57,6 +63,20 @@ fn webhooks_in_pods_see_every_way_into_the_cluster() -> Result<()> {
         node.delete("validatingwebhookconfiguration own")?;
         node.says("kubectl create configmap free", "created")
     })
+}
+
+/// Lets an editor of `shop` deploy `web.yaml`, and reach it through the proxy.
+fn start_editor(node: &Node) -> Result<()> {
+    node.run(
+        "swarm update --api-listen on; kubectl create namespace shop
+        swarm user invite eve >code; swarm -n shop grant add editor --to eve
+        mkdir home; (unset SWARM_DATA_DIR; export HOME=$PWD/home
+        swarm context add eve - <code; swarm --context eve kubeconfig >eve)",
+    )?;
+    node.says(&format!("{EVE} apply -f web.yaml"), "created")?;
+    node.run(&format!("{EVE} expose deploy web --port 80 --target-port 8080"))?;
+    let page = "/api/v1/namespaces/shop/services/web:80/proxy/index.html";
+    node.soon_says(&format!("{EVE} get --raw {page}"), "^one$")
 }
 
 fn proxies_reach_pods(node: &Node) -> Result<()> {

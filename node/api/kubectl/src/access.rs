@@ -60,7 +60,7 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
         && name.is_empty()
         && match is_custom {
             true => Definition::named(
-                &call.node.0.translating().backend().view(),
+                &call.node.0.backend().definitions(),
                 &format!("{plural}.{group}"),
             )
             .is_some_and(|it| it.is_namespaced),
@@ -72,7 +72,7 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
         return Err(Error::unsupported(format!("the subresource {part} has no verb {verb}")));
     }
     if !action.is_read() && !SESSIONS.contains(&part) {
-        call.node.0 = call.node.0.translating();
+        call.node.0 = call.node.0.admit_translation()?;
     }
     Ok(())
 }

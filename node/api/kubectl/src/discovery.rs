@@ -34,7 +34,7 @@ pub(crate) fn answer(call: &Call, path: &[&str]) -> Option<Reply> {
         ["version"] => return Some(reply::ok(&version())),
         ["api"] | ["api", "v1"] => Default::default(),
         ["api", "kinds"] | ["apis"] | ["apis", _] | ["apis", _, _] | ["openapi", ..] => {
-            call.node.0.translating().backend().view()
+            call.node.0.backend().definitions()
         }
         _ => return None,
     };

@@ -157,7 +157,7 @@ async fn stop(
         false => call.node.ask().replace_task(&id, Replacement { is_dry, ..how }).await?,
     };
     if !is_dry {
-        crate::orphans::tidy(&call.node, pod.task.service).boxed().await;
+        crate::daemon::Daemon::of(&call.node).tidy(pod.task.service).await;
     }
     Ok(())
 }

@@ -21,6 +21,7 @@ mod controllers;
 mod conversion;
 mod current;
 mod custom;
+mod daemon;
 mod declaration;
 mod defaults;
 mod definition;
@@ -133,9 +134,12 @@ impl Translator for Kubernetes {
         request.method().is_safe() && matches!(last, Some("watch=true" | "watch=True" | "watch=1"))
     }
 
-    fn start(&self, native: &Native) -> Option<Arc<dyn swarm_native::Reviewer>> {
-        native.spawn("controllers", Box::pin(controllers::run(node::Node::new(native.clone()))));
-        Some(Arc::new(manifests::Manifests(native.clone())))
+    fn start(&self, daemon: &Native) {
+        daemon.spawn("controllers", Box::pin(controllers::run(node::Node::new(daemon.clone()))));
+    }
+
+    fn reviewer(&self, daemon: &Native) -> Option<Arc<dyn swarm_native::Reviewer>> {
+        Some(Arc::new(daemon::Daemon::new(daemon)))
     }
 
     fn dialect(&self) -> Dialect {

@@ -13,8 +13,9 @@ use swarm_model::meta::Meta;
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::{Resource as Record, ResourceKey};
 use swarm_model::view::View;
-use swarm_native::{Native, Reviewed, Reviewer};
+use swarm_native::{Reviewed, Reviewer};
 
+use crate::daemon::Daemon;
 use crate::definition::KIND as DEFINITION;
 use crate::node::Node;
 use crate::reply::Error;
@@ -25,10 +26,7 @@ use crate::{
     store,
 };
 
-#[derive(Debug)]
-pub(crate) struct Manifests(pub(crate) Native);
-
-impl Reviewer for Manifests {
+impl Reviewer for Daemon {
     fn identify(&self, view: &View, objects: &mut [Object]) {
         let definitions = objects.iter().filter(|it| it.key.kind == DEFINITION).map(|it| {
             let spec = &swarm_kube::typed(it)["spec"];
@@ -50,13 +48,13 @@ impl Reviewer for Manifests {
     }
 
     fn review<'a>(
-        &'a self,
-        pass: &'a Pass,
+        self: Arc<Self>,
+        pass: Arc<Pass>,
         view: &'a View,
         request: &'a mut Request,
         is_dry: bool,
     ) -> BoxFuture<'a, Result<Reviewed, (StatusCode, String)>> {
-        let node = Node::new(self.0.with_pass(pass.translating()));
+        let node = self.reviewing(pass);
         let review = Review { node, view: view.clone(), is_dry, result: Reviewed::default() };
         review.all(request).map(|it| it.map_err(|error| (error.code, error.message))).boxed()
     }

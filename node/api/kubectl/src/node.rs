@@ -37,12 +37,6 @@ impl Node {
         Ok(reading)
     }
 
-    /// The same node with the rights of the daemon, and with the whole state.
-    pub(crate) fn as_daemon(&self) -> Self {
-        let pass = swarm_gate::Pass::of_daemon(self.0.gate().clone());
-        Self::new(self.0.with_pass(pass.translating()))
-    }
-
     pub(crate) fn new(native: Native) -> Self {
         Self(native, Arc::default())
     }

@@ -33,14 +33,13 @@ pub(crate) fn has_pods(view: &View, service: &Service) -> bool {
 }
 
 /// Removes an orphaned service after the deletion of its last pod.
-pub(crate) async fn tidy(node: &Node, id: ServiceId) {
-    let daemon = node.as_daemon();
+pub(crate) async fn tidy(daemon: &Node, id: ServiceId) {
     let view = daemon.0.backend().view();
     if let Some(service) =
         view.services.get(&id).filter(|it| it.spec.is_orphaned && !has_pods(&view, it))
     {
         let edit = Edit::RemoveService { id, version: service.meta.version };
         // If this fails, a service without tasks stays.
-        store::edit(&daemon, &view, vec![edit], false).await.ok();
+        store::edit(daemon, &view, vec![edit], false).await.ok();
     }
 }

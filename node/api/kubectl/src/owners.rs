@@ -47,9 +47,8 @@ pub(crate) fn check(
     if all.iter().take(CHECKED_MAX).all(|it| before.contains(it)) {
         return Ok(None);
     }
-    let (key, daemon) = (review.target.key(), review.node.as_daemon());
-    let whole = daemon.0.backend().view();
-    if all.iter().take(CHECKED_MAX).any(|it| owner(&daemon, &whole, &key, it) != Owner::Gone) {
+    let (key, whole) = (review.target.key(), review.node.0.backend().view());
+    if all.iter().take(CHECKED_MAX).any(|it| owner(review.node, &whole, &key, it) != Owner::Gone) {
         return Ok(None);
     }
     let (field, why) =

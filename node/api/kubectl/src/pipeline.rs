@@ -34,7 +34,7 @@ pub(crate) fn review<'a>(
 /// Gives a new Ingress without a class the newest default class. Applying the same manifest again keeps it.
 fn add_ingress_class(review: &Review<'_>, new: &mut Value) {
     const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
-    let view = review.node.as_daemon().0.backend().view();
+    let view = review.node.0.backend().view();
     let classes = view.resources.of_kind("IngressClass", None);
     let defaults =
         classes.filter(|it| stored::body(it)["metadata"]["annotations"][DEFAULT] == "true");

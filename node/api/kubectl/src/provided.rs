@@ -29,18 +29,17 @@ pub(crate) fn is_active(view: &View) -> bool {
 }
 
 /// Stores what a request expects to exist. A node that may not write leaves that to the next one.
-pub(crate) async fn prepare(node: &Node, target: &Target) {
-    let daemon = node.as_daemon();
+pub(crate) async fn prepare(daemon: &Node, target: &Target) {
     let (view, kind) = (daemon.0.backend().view(), target.resource.kind());
     let mut edits = Vec::new();
     if is_active(&view) {
         if MEMBERS.iter().any(|it| it.0 == kind) && view.is_tenant(&target.key().home()) {
-            edits = members(&daemon, &view, &target.namespace, true);
+            edits = members(daemon, &view, &target.namespace, true);
         }
     } else if view.all_run("0.10.0") && (view.is_migrated || view.object_owners.is_empty()) {
         for name in NAMESPACES {
-            edits.extend(put(&daemon, &view, &namespace_key(name), json!({"apiVersion": "v1"})));
-            edits.extend(members(&daemon, &view, name, true));
+            edits.extend(put(daemon, &view, &namespace_key(name), json!({"apiVersion": "v1"})));
+            edits.extend(members(daemon, &view, name, true));
         }
         let mut class: Value = STORAGE_CLASS.parse().unwrap_or_default();
         if view
@@ -51,7 +50,7 @@ pub(crate) async fn prepare(node: &Node, target: &Target) {
             set(&mut class, &["metadata", "annotations", DEFAULT_CLASS], "true".into());
         }
         edits.extend(put(
-            &daemon,
+            daemon,
             &view,
             &ResourceKey::new("StorageClass", "", "local-path"),
             class,
@@ -63,8 +62,9 @@ pub(crate) async fn prepare(node: &Node, target: &Target) {
     }
     // In a task of its own, the audit log does not take the change for the caller's.
     let (done, ended) = tokio::sync::oneshot::channel::<()>();
-    node.0.spawn("default objects", async move {
-        if let Err(error) = Box::pin(store::edit(&daemon, &view, edits, false)).await {
+    let own = daemon.clone();
+    daemon.0.spawn("default objects", async move {
+        if let Err(error) = Box::pin(store::edit(&own, &view, edits, false)).await {
             tracing::debug!(error = error.message, "the default objects are not stored yet");
         }
         drop(done);
@@ -93,8 +93,8 @@ pub(crate) async fn reconcile(node: &Node, view: &View, name: &str) -> Result<()
 }
 
 /// Gives a provided ServiceAccount its account, which it only needs for a token.
-pub(crate) async fn open_account(node: &Node, namespace: &str, name: &str) -> Result<(), Error> {
-    let (daemon, key) = (node.as_daemon(), ResourceKey::new("ServiceAccount", namespace, name));
+pub(crate) async fn open_account(daemon: &Node, namespace: &str, name: &str) -> Result<(), Error> {
+    let key = ResourceKey::new("ServiceAccount", namespace, name);
     let reading = daemon.read_cluster().await?;
     if let Some(record) =
         reading.view().resources.get(&key).filter(|it| links::is_provided(&it.spec))

@@ -52,7 +52,7 @@ pub(crate) async fn answer(call: &Call, target: Target) -> Result<Reply, Error> 
     // The connection also reaches ports on the pod's loopback address, as `port-forward` does.
     let namespace = target.namespace.as_str();
     let action = crate::access::action("create", "", [namespace, "pods", "", "portforward"]);
-    let node = &Node::new(call.node.0.admit_named(&action, false)?.translating());
+    let node = &Node::new(call.node.0.admit_named(&action, false)?);
     let link = if target.resource.kind() == "Pod" {
         let number = (!port.is_empty()).then(|| port.parse()).transpose();
         let number =

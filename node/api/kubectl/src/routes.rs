@@ -82,7 +82,7 @@ async fn dispatch(call: Call, target: Target) -> Result<Reply, Error> {
         return crate::hub_kinds::answer(&call, kind, target).boxed().await;
     }
     let is_read = call.method == Method::GET;
-    crate::provided::prepare(&call.node, &target).boxed().await;
+    crate::daemon::Daemon::of(&call.node).prepare(&target).await;
     if !is_read {
         crate::throttle::check(&call, &target)?;
     }

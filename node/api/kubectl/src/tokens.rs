@@ -33,7 +33,7 @@ pub(crate) async fn request(call: &Call, namespace: &str, name: &str) -> Result<
             text.parse().map_err(|error| Error::bad(format!("expirationSeconds: {error}")))?,
         ),
     };
-    Box::pin(crate::provided::open_account(&call.node, namespace, name)).await?;
+    crate::daemon::Daemon::of(&call.node).open_account(namespace, name).await?;
     let pass = call.node.0.backend();
     let (access, full) =
         (pass.access(), format!("account:{namespace}/{name}").parse::<AccountName>());

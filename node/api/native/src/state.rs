@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use swarm_access::{Action, Need};
 use swarm_federation::Federation;
 use swarm_gate::advice::remedy_without_quorum;
@@ -11,7 +12,7 @@ use swarm_gate::backend::{
     Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError, write_limit,
 };
 use swarm_gate::federation::Host;
-use swarm_gate::{Gate, Pass, Seat};
+use swarm_gate::{Pass, Seat};
 use swarm_model::command::Op;
 use swarm_model::id::{ID_LEN, NodeId, RequestId};
 use swarm_model::meta::Revision;
@@ -76,6 +77,7 @@ pub(super) struct Shared {
     pub(super) tasks: TaskGroup,
     /// Sites and fleets. It checks no rights, so a handler authorizes first.
     pub(super) federation: Federation,
+    pub(super) migrator: Box<dyn Migrator>,
     /// Limits the number of concurrent sessions.
     pub(super) sessions: Arc<Semaphore>,
     /// Allows only one container at a time to be paused for a commit to an image.
@@ -88,6 +90,11 @@ pub(super) struct Shared {
     pub(super) turn: Arc<AtomicUsize>,
 }
 
+/// Makes the migration to resources with the daemon's rights, which the request that triggers it does not get.
+pub(super) trait Migrator: std::fmt::Debug + Send + Sync {
+    fn migrate<'a>(&'a self, api: &'a Api) -> BoxFuture<'a, Result<(), ApiError>>;
+}
+
 impl std::ops::Deref for Api {
     type Target = Shared;
 
@@ -97,13 +104,20 @@ impl std::ops::Deref for Api {
 }
 
 impl Api {
-    pub(super) fn new(node: Arc<dyn Backend>, tasks: TaskGroup, ending: CancellationToken) -> Self {
-        let backend = Arc::new(Pass::of_daemon(Gate::new(node.clone())));
+    pub(super) fn new(
+        node: Arc<dyn Backend>,
+        pass: Pass,
+        migrator: Box<dyn Migrator>,
+        tasks: TaskGroup,
+        ending: CancellationToken,
+    ) -> Self {
+        let backend = Arc::new(pass);
         let sessions = Arc::new(Semaphore::new(SESSIONS_MAX));
         let commits = Arc::new(Semaphore::new(1));
         let (disk_writes, planning, turn) = Default::default();
         let shared = Arc::new(Shared {
             federation: Federation::new(Host::new(node), tasks.clone()),
+            migrator,
             reading: Planning::default(),
             ending,
             disk_writes,
@@ -127,6 +141,11 @@ impl Api {
             self.action.get_or_init(|| action);
         }
         Ok(Self { backend: Arc::new(self.backend.admit(need)?), ..self })
+    }
+
+    /// See [`Pass::admit_translation`].
+    pub(super) fn admit_translation(&self) -> Result<Self, ApiError> {
+        Ok(self.with(self.backend.admit_translation()?))
     }
 
     /// See [`Pass::ended`]. The request counts as open while the future exists.

@@ -1,6 +1,7 @@
 //! Additional APIs, each on its own socket. These APIs translate their requests into operations of the native API,
 //! so that every rule is implemented only once.
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body as _, Incoming};
 use swarm_access::{Action, Caller, Need, Selection};
-use swarm_gate::backend::{Backend, ProposeError};
+use swarm_gate::backend::ProposeError;
 use swarm_gate::{Gate, Pass};
 use swarm_manifest::weight::Weight;
 use swarm_model::amendment::Amend;
@@ -23,7 +24,6 @@ use swarm_model::meta::{Revision, Version};
 use swarm_model::name::Name;
 use swarm_model::resource::ResourceKey;
 use swarm_model::units::Timestamp;
-use swarm_net::task::TaskGroup;
 
 use crate::access::kube_secrets;
 use crate::budget::{self, Budget};
@@ -35,7 +35,6 @@ use crate::routes;
 use crate::serving::answer::revocable;
 use crate::serving::dialect::Dialect;
 use crate::serving::request::selection;
-use crate::serving::shutdown::Shutdown;
 use crate::state::Api;
 
 /// Why a body ended early.
@@ -61,8 +60,11 @@ pub trait Translator: Debug + Send + Sync + 'static {
         false
     }
 
-    /// Starts the API's background work, with the rights of the daemon. Returns its admission of manifests.
-    fn start(&self, _native: &Native) -> Option<Arc<dyn Reviewer>> {
+    /// Starts the API's background work, with the rights of the daemon.
+    fn start(&self, _daemon: &Native) {}
+
+    /// The API's admission of manifests. It also keeps the rights of the daemon: see [`Native::reviewer`].
+    fn reviewer(&self, _daemon: &Native) -> Option<Arc<dyn Reviewer>> {
         None
     }
 
@@ -81,22 +83,20 @@ pub struct Native {
 }
 
 impl Native {
-    /// The API of a node, with the rights of the daemon's user.
-    pub fn new(node: Arc<dyn Backend>, closing: &Shutdown, tasks: TaskGroup) -> Self {
-        let api = Api::new(node, tasks, closing.begun().clone());
+    pub(super) fn new(api: Api) -> Self {
         Self { router: Arc::new(routes::Routes::new()), replica: Replica::new(api) }
     }
 
-    pub(super) fn start(&mut self, translator: &dyn Translator) {
-        if let Some(reviewer) = translator.start(self) {
-            self.replica.api.reviewer = Some(reviewer);
-        }
+    /// The result of [`Translator::reviewer`], for the API that knows its type.
+    pub fn reviewer<T: Reviewer>(&self) -> Option<&T> {
+        let reviewer: &dyn Any = self.api().reviewer.as_deref()?;
+        reviewer.downcast_ref()
     }
 
-    /// The same API with another pass.
+    /// The API for a review by `reviewer`, with the pass of the request.
     #[must_use]
-    pub fn with_pass(&self, pass: Pass) -> Self {
-        self.with(self.api().with(pass))
+    pub fn reviewing(&self, reviewer: Arc<dyn Reviewer>, pass: Arc<Pass>) -> Self {
+        self.with(Api { backend: pass, reviewer: Some(reviewer), ..self.api().clone() })
     }
 
     /// The certificate of the CA of the API's port as PEM, if the cluster has that CA.
@@ -129,25 +129,14 @@ impl Native {
         &self.replica.api
     }
 
-    fn with(&self, api: Api) -> Self {
+    pub(super) fn with(&self, api: Api) -> Self {
         Self { router: self.router.clone(), replica: Replica::new(api) }
-    }
-
-    /// The same API for a client that a listener has identified.
-    #[must_use]
-    pub fn for_caller(&self, caller: Caller) -> Self {
-        self.through(self.gate().clone(), caller)
-    }
-
-    /// The same API for the result of [`Gate::enter`].
-    pub(crate) fn through(&self, gate: Gate, caller: Caller) -> Self {
-        self.with(self.api().with(Pass::new(gate, caller, None)))
     }
 
     /// The same request in other namespaces; for `None`, in the caller's default.
     #[must_use]
     pub fn selecting(&self, selection: Option<Selection>) -> Self {
-        self.with(self.api().with(Pass::new(self.gate().clone(), self.caller().clone(), selection)))
+        self.with(self.api().with(self.backend().selecting(selection)))
     }
 
     /// The node, as this client may see and use it.
@@ -165,10 +154,12 @@ impl Native {
         self.backend().caller()
     }
 
-    /// See [`Pass::translating`].
-    #[must_use]
-    pub fn translating(&self) -> Self {
-        self.with(self.api().with(self.backend().translating()))
+    /// See [`Pass::admit_translation`].
+    ///
+    /// # Errors
+    /// Status 403.
+    pub fn admit_translation(&self) -> Result<Self, Refusal> {
+        Ok(self.with(self.api().admit_translation().map_err(refusal)?))
     }
 
     /// See [`Pass::ended`].

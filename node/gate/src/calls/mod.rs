@@ -4,6 +4,7 @@ mod alerts;
 mod all_nodes;
 mod autolock;
 mod choices;
+mod excerpts;
 mod images;
 mod metrics;
 mod namespaces;

@@ -57,11 +57,10 @@ async fn post(
     let (web, port) = (Web::new(&String::from_utf8_lossy(&authorities)), url.port.unwrap_or(HTTPS));
     let service = &config["service"];
     let stream = match service["namespace"].as_str().zip(service["name"].as_str()) {
-        Some((namespace, name)) => {
-            // The caller need not see the webhook's pods.
-            let (node, port) = (Node::new(node.0.translating()), port.to_string());
-            pod_link::to_service(&node, namespace, name, &port).await.map_err(|it| it.message)?
-        }
+        Some((namespace, name)) => crate::daemon::Daemon::of(node)
+            .connect(namespace, name, port)
+            .await
+            .map_err(|it| it.message)?,
         None => web.connect(&url.host, port, limit).await?,
     };
     let stream = web.secure(&url.host, stream, limit).await?;

@@ -27,9 +27,9 @@ pub(super) struct Hook {
     pub(super) is_mutating: bool,
 }
 
-/// The whole state: webhooks also apply to callers who cannot see them.
+/// A request for a named object sees its namespace, and all objects without one, such as webhooks.
 fn state(review: &Review<'_>) -> Arc<View> {
-    review.node.0.backend().translating().view()
+    review.node.0.backend().view()
 }
 
 impl Hook {

@@ -82,7 +82,7 @@ impl Queue {
 pub(super) async fn run(node: &Node, controllers: &[Controller]) {
     let mut views = node.0.backend().task_views();
     while views.wait_for(|view| !view.resources.all().is_empty() && leads(node)).await.is_ok() {
-        lead(&node.as_daemon(), controllers).boxed().await;
+        lead(&crate::daemon::renewed(&node.0), controllers).boxed().await;
         tokio::time::sleep(DEBOUNCE).await;
     }
 }

@@ -198,7 +198,7 @@ pub(crate) async fn remove(
     let edit = NamespaceEdit::Remove(name.clone());
     api.backend.judge(&op(edit.clone()))?;
     sites::check_no_fleets(&api, &name)?;
-    let whole = api.with(api.backend.translating());
+    let whole = api.admit_translation()?;
     let mut warnings = Vec::new();
     if !name.is_default() {
         warnings.extend(namespace_removal::clear(&whole, &write, &name, is_forced).await?);
@@ -238,7 +238,7 @@ async fn commit(api: &Api, write: &Write, edit: NamespaceEdit) -> Result<Written
     let name = edit.name().clone();
     // The default objects of Kubernetes do not make a namespace inhabited.
     let (view, inside) =
-        (api.backend.translating().view(), swarm_kube::links::inside(name.as_str()));
+        (api.backend.admit_translation()?.view(), swarm_kube::links::inside(name.as_str()));
     let provided = view.resources.linked(&inside).map(|it| &it.spec).filter(|it| {
         swarm_kube::links::is_provided(it) && !matches!(edit, NamespaceEdit::Update(..))
     });

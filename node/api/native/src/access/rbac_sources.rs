@@ -22,7 +22,7 @@ pub(super) struct Sources {
 impl Sources {
     /// The changes that go with `edits`.
     pub(super) fn of_edits(pass: &Pass, edits: &[AccessEdit]) -> Self {
-        let (view, mut all) = (pass.translating().view(), Self::default());
+        let (view, mut all) = (pass.access_sources(), Self::default());
         let access = &view.access;
         for edit in edits {
             match edit {
@@ -52,7 +52,7 @@ impl Sources {
 
     /// Takes the accounts of a namespace out of the bindings elsewhere, which a later namesake would inherit.
     pub(super) fn of_namespace(pass: &Pass, name: &Namespace) -> Self {
-        let (view, mut all) = (pass.translating().view(), Self::default());
+        let (view, mut all) = (pass.access_sources(), Self::default());
         let members = Some(Grantee::ServiceAccounts(Some(name.clone())));
         all.unbind(pass, &view, &|key, subject| {
             let home = account_name(subject, key).and_then(|it| it.namespace);

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use swarm_gate::Pass;
+use futures::future::BoxFuture;
+use swarm_gate::Issuer;
 use swarm_gate::backend::ProposeError;
 use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
@@ -15,7 +16,7 @@ use swarm_state::machine::Machine;
 use swarm_state::readers::{SETTLED, all_read};
 
 use crate::errors::ApiError;
-use crate::state::Api;
+use crate::state::{Api, Migrator};
 
 /// About the most bytes of keys and links in one command.
 const BATCH_BYTES: usize = 1 << 20;
@@ -47,10 +48,25 @@ pub(crate) fn is_possible(api: &Api, view: &View) -> bool {
     all_read(view, api.backend.node_id(), &Op::Migrate { resources: Vec::new(), has_more: false })
 }
 
-/// Migrates the cluster, and returns the view afterwards.
+#[derive(Debug)]
+struct AsDaemon(Issuer);
+
+impl Migrator for AsDaemon {
+    fn migrate<'a>(&'a self, api: &'a Api) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(async move { propose_all(&api.with(self.0.daemon())).await })
+    }
+}
+
+pub(crate) fn migrator(issuer: Issuer) -> Box<dyn Migrator> {
+    Box::new(AsDaemon(issuer))
+}
+
+/// Migrates the cluster, and returns the caller's view afterwards.
 pub(crate) async fn perform(api: &Api) -> Result<Arc<View>, ApiError> {
-    // The migration takes nothing from the request that triggers it, so the daemon itself makes it.
-    let api = &api.with(Pass::of_daemon(api.backend.gate().clone()));
+    api.migrator.migrate(api).await.map(|()| api.backend.view())
+}
+
+async fn propose_all(api: &Api) -> Result<(), ApiError> {
     let (mut view, mut tries) = (api.backend.view(), 0..TRIES);
     while !view.is_migrated {
         let (mut resources, mut bytes) = (swarm_kube::former::resources(&view), 0);
@@ -80,7 +96,7 @@ pub(crate) async fn perform(api: &Api) -> Result<Arc<View>, ApiError> {
         };
         view = api.view_at(revision).await;
     }
-    Ok(view)
+    Ok(())
 }
 
 /// Migrates a cluster whose Kubernetes objects nobody changes. Ends when there is nothing to migrate.

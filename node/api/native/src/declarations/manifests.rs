@@ -51,7 +51,7 @@ pub(crate) async fn translate(
     let set = if let Some(Set::Named(name)) = &options.set { Some(name.clone()) } else { None };
     let (delete, prune) = (removal == Removal::Named, options.prune);
     let home = api.backend.selection().namespace().unwrap_or_default();
-    let (own, api) = (&api.backend, api.with(api.backend.translating()));
+    let (own, api) = (&api.backend, api.admit_translation()?);
     let (mut tries, mut spent) = (1..TRIES, Vec::new());
     loop {
         let mut read = Read::new(&api, None).await?;
@@ -133,7 +133,7 @@ async fn review(
     is_dry: bool,
 ) -> Result<Reviewed, ApiError> {
     let Some(reviewer) = &api.reviewer else { return Ok(Reviewed::default()) };
-    let reviewed = reviewer.review(&api.backend, view, request, is_dry).await;
+    let reviewed = reviewer.clone().review(api.backend.clone(), view, request, is_dry).await;
     reviewed.map_err(|(status, message)| match status {
         StatusCode::FORBIDDEN => ApiError::forbidden(message),
         StatusCode::TOO_MANY_REQUESTS => ApiError::too_many(message),
@@ -151,7 +151,8 @@ pub(crate) async fn check_removal(
     if keys.is_empty() {
         return Ok(());
     }
-    let view = api.backend.translating().view();
+    let api = &api.admit_translation()?;
+    let view = api.backend.view();
     let mut request = Request { members: keys.to_vec(), prune: true, ..Request::default() };
     authorize(api.backend.rights(), &request, &view)?;
     match review(api, &view, &mut request, is_dry).await?.held.first() {

@@ -135,15 +135,11 @@ pub(crate) async fn forecast_of(
 
 /// A grant in one namespace does not show the network of all pods, but the trial needs it.
 fn add_hidden_networks(api: &Api, view: &mut View, ops: &[Op]) {
-    let whole = api.backend.translating().view();
     for op in ops {
         let (Op::UpdateService { id, .. } | Op::RollbackService { id, .. }) = op else { continue };
-        let Some(service) = view.services.get(id).cloned() else { continue };
-        for joined in &service.spec.task_template.runtime.program().networks {
-            if !view.objects.contains_key(&joined.network)
-                && let Some(network) = whole.objects.get(&joined.network)
-            {
-                view.put_object(Object::clone(network));
+        for network in api.backend.networks_of(*id) {
+            if !view.objects.contains_key(&network.id) {
+                view.put_object(Object::clone(&network));
             }
         }
     }

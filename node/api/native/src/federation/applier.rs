@@ -11,7 +11,6 @@ use swarm_control::declare::Set;
 use swarm_federation::site::{Applier, Change, Drift, Home, Occasion, Step};
 use swarm_fleet::agent::Fault::{self, Permanent, Transient};
 use swarm_fleet::render::{Content, Format, Objects, ProjectMount, Values};
-use swarm_gate::Pass;
 use swarm_gate::audit::{AuditEntry, AuditLog, AuditResult, Changes};
 use swarm_kube::hook::is_hook;
 use swarm_model::forecast::{Forecast, StepKind};
@@ -21,6 +20,7 @@ use swarm_model::mount::{BindSource, Mount, MountSource};
 use swarm_model::resource::ResourceKey;
 use swarm_model::view::View;
 
+use crate::daemon::Daemon;
 use crate::declarations::apply::{self, Options};
 use crate::declarations::manifests::Removal;
 use crate::declarations::pasted_trial;
@@ -31,7 +31,7 @@ use crate::types::{AppliedObject, ApplyAnswer, ObjectChange};
 
 #[derive(Debug)]
 pub(super) struct ThroughGate {
-    pub(super) api: Api,
+    pub(super) daemon: Daemon,
     pub(super) audit: AuditLog,
 }
 
@@ -41,17 +41,17 @@ impl Applier for ThroughGate {
             let (caller, request) =
                 (change.caller.to_string(), format!("fleet {}", change.home.name));
             let changes = Changes::default();
-            let done = changes.during(Box::pin(perform(&self.api, change))).await;
+            let done = changes.during(Box::pin(perform(&self.daemon, change))).await;
             for changed in changes.take() {
                 self.audit.record(AuditEntry {
-                    time: self.api.backend.now(),
+                    time: self.daemon.backend().now(),
                     caller: caller.clone(),
                     request: request.clone(),
                     verb: changed.verb.into(),
                     tenant: changed
                         .namespace
                         .as_ref()
-                        .and_then(|it| self.api.backend.audited_tenant(it)),
+                        .and_then(|it| self.daemon.backend().audited_tenant(it)),
                     namespace: changed.namespace.map(|it| it.to_string()).unwrap_or_default(),
                     object: changed.object,
                     result: if done.is_ok() { AuditResult::Ok } else { AuditResult::Failed },
@@ -70,16 +70,16 @@ fn fault(error: ApiError) -> Fault {
     if is_final { Permanent(error.message[..end].to_owned()) } else { Transient(error.message) }
 }
 
-async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
+async fn perform(daemon: &Daemon, change: Change) -> Result<Drift, Fault> {
     let Change { caller, home, step, release, occasion, number, keeps_data, folders } = change;
     let selection = if home.namespace.is_default() {
         Selection::Global
     } else {
         Selection::One(home.namespace.clone())
     };
-    let pass = Pass::new(daemon.backend.gate().clone(), caller, Some(selection));
+    let native = daemon.for_caller(caller).selecting(Some(selection));
     let api =
-        Api { action: Arc::default(), ..daemon.with(pass) }.admit(Need::Edits).map_err(fault)?;
+        Api { action: Arc::default(), ..native.api().clone() }.admit(Need::Edits).map_err(fault)?;
     let set = Some(if home.format == Format::Compose { Set::Stack } else { Set::Named }(
         home.name.clone(),
     ));
@@ -118,7 +118,7 @@ async fn perform(daemon: &Api, change: Change) -> Result<Drift, Fault> {
     let planned = declare(&api, Options { is_dry: true, ..options.clone() }, objects.clone())
         .await
         .map_err(fault)?;
-    let view = daemon.backend.view();
+    let view = daemon.backend().view();
     if let (Objects::Kubernetes(objects), Some(reviewer)) = (&mut objects, &api.reviewer) {
         reviewer.identify(&view, objects);
     }

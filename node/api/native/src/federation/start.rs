@@ -6,10 +6,8 @@ use crate::port::Served;
 
 pub(crate) fn start(served: &Served) {
     let federation = &served.native.api().federation;
-    let applier = super::applier::ThroughGate {
-        api: served.native.api().clone(),
-        audit: served.audit.clone(),
-    };
+    let applier =
+        super::applier::ThroughGate { daemon: served.native.clone(), audit: served.audit.clone() };
     swarm_federation::hub::limit_parsers(
         federation,
         crate::declarations::pasted_trial::check_release,

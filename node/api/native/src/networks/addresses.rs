@@ -186,7 +186,7 @@ pub(crate) async fn create(
     }
     let applied = api.propose(&write, Op::AddAddresses(range)).await?;
     api.view_at(applied.revision).await;
-    warnings.extend(Box::pin(assign(&api.with(api.backend.translating()), &write)).await);
+    warnings.extend(Box::pin(assign(&api.admit_translation()?, &write)).await);
     Ok(answer::json(
         StatusCode::CREATED,
         &Written { warnings, ..write_response::of(&applied, range) },

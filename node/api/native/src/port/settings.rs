@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::browser::Page;
 use super::limits::Limits;
 use crate::cluster::port_info;
+use crate::daemon::Daemon;
 use crate::serving::answer;
 use crate::serving::dialect::Dialect;
 use crate::serving::shutdown::Shutdown;
@@ -24,7 +25,7 @@ use crate::translator::{Native, Translator};
 #[derive(Debug, Clone)]
 pub(crate) struct Served {
     /// With the rights of the daemon's user.
-    pub(crate) native: Native,
+    pub(crate) native: Daemon,
     pub(crate) translators: Arc<[Arc<dyn Translator>]>,
     pub(crate) audit: AuditLog,
     pub(crate) page: Page,

@@ -26,6 +26,7 @@ use super::audit::{Origin, Recording};
 use super::connection::{self, ACCEPT_PAUSE};
 use super::dialect::{Dialect, split_site};
 use super::shutdown::Shutdown;
+use crate::daemon::Daemon;
 use crate::port::browser::Page;
 use crate::port::{Served, dashboard, kubeconfig, managers};
 use crate::translator::{Native, Translator};
@@ -39,6 +40,8 @@ const CONNECTIONS_MAX: u32 = 1024;
 pub struct Server {
     /// The socket of the native API, followed by the sockets of the other APIs.
     sockets: Vec<Socket>,
+    /// The other APIs, also those without a socket.
+    translators: Vec<Arc<dyn Translator>>,
     page: Page,
     closing: Shutdown,
 }
@@ -61,12 +64,18 @@ impl Server {
     pub fn bind(path: &Path) -> Result<Self, BindError> {
         let native =
             Socket { listener: socket::bind(path)?, path: path.to_owned(), translator: None };
-        Ok(Self { sockets: vec![native], page: |_, _| None, closing: Shutdown::default() })
+        Ok(Self {
+            sockets: vec![native],
+            translators: Vec::new(),
+            page: |_, _| None,
+            closing: Shutdown::default(),
+        })
     }
 
     /// Also serves another API, on a socket in the same directory. If that socket cannot be created, the failure
-    /// is logged, and the node works without that API.
+    /// is logged. The API's admission and controllers work without it, and so do the ports.
     pub fn offer(&mut self, translator: Arc<dyn Translator>) {
+        self.translators.push(translator.clone());
         let native = self.sockets.first().map(|socket| &socket.path);
         let path = native.map(|path| path.with_file_name(translator.socket_name()));
         let Some(path) = path else { return };
@@ -96,16 +105,19 @@ impl Server {
     /// Serves until the server is closed or `tasks` is shut down. Then the socket files are removed and streams
     /// end. If a pending request cannot be completed in time, its client is told to retry.
     pub async fn run(self, node: Arc<dyn Backend>, tasks: TaskGroup) {
-        let Self { sockets, page, closing } = self;
-        let mut native = Native::new(node, &closing, tasks.clone());
+        let Self { sockets, translators, page, closing } = self;
+        let mut native = Daemon::new(node, &closing, tasks.clone());
         let is_witness = native.gate().is_witness();
-        sockets.iter().filter_map(|it| it.translator.as_deref()).for_each(|it| native.start(it));
+        for translator in &translators {
+            translator.start(&native);
+            native.attach(&**translator);
+        }
         let facts = native.backend().facts();
         let samples = native.api().disk_writes.clone().run(native.backend().clone());
         tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
         let (audit, writer) = AuditLog::new(facts.data_dir, facts.hostname, tasks.token());
         tasks.spawn("audit log", writer);
-        let translators = sockets.iter().filter_map(|it| it.translator.clone()).collect();
+        let translators = translators.into();
         let state = Default::default();
         let served = Served { native, translators, audit, page, closing: closing.clone(), state };
         let (kubeconfig, own_port) = kubeconfig::Handle::new(served.clone());
@@ -248,7 +260,7 @@ impl Frontend for Apis {
         tasks: &TaskGroup,
     ) -> Result<Serving, BindError> {
         let mut server = Server { page: self.1, ..Server::bind(path)? };
-        if !Gate::new(node.clone()).is_witness() {
+        if !swarm_gate::Issuer::new(node.clone()).gate().is_witness() {
             self.0.iter().for_each(|translator| server.offer(Arc::clone(translator)));
         }
         let (paths, closing) = (server.paths(), server.closing());

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use swarm_access::Caller;
+use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::id::SealingKeyId;
 use tokio::time::Instant;
 
-use super::kubernetes::deployment;
+use super::kubernetes::{config_map, deployment};
 use super::world::{User, service};
 use crate::fake::node_id;
 
@@ -135,4 +137,22 @@ async fn a_limit_range_sets_default_limits_and_names_the_services_that_get_them(
         .await;
     assert!(answer["Warnings"].to_string().contains("new tasks of private"), "{answer}");
     assert_eq!(root.get("/v1/namespaces/blog").await["Used"]["MemoryBytes"], 64 << 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_caller_who_may_write_gets_the_state_of_a_translation() {
+    let (root, editor) = tenants().await;
+    root.ok("POST /api/v1/namespaces/blog/configmaps", &config_map("hidden")).await;
+    let viewer = root.user("v", &["viewer shop"]).await;
+    for user in [&viewer, &root.user("n", &[]).await, &root.being(Caller::Anonymous)] {
+        let pass = user.native.backend();
+        assert!(pass.admit_translation().is_err());
+        for view in [pass.definitions(), pass.access_sources()] {
+            assert!(view.services.is_empty() && view.objects.is_empty());
+            assert!(view.resources.of_kind("ConfigMap", None).next().is_none());
+        }
+        let hidden = root.fake.view().services.keys().copied().next().unwrap();
+        assert!(pass.networks_of(hidden).is_empty());
+    }
+    assert!(!editor.native.backend().admit_translation().unwrap().view().services.is_empty());
 }

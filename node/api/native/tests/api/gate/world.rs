@@ -13,7 +13,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use swarm_access::Caller;
 use swarm_gate::{Proof, digest};
-use swarm_native::{Native, Shutdown, Translator};
+use swarm_native::{Daemon, Native, Shutdown, Translator};
 use swarm_net::task::TaskGroup;
 use tokio::time::timeout;
 
@@ -24,6 +24,7 @@ use crate::fake::Fake;
 pub(super) struct User {
     pub(super) fake: Arc<Fake>,
     pub(super) native: Native,
+    daemon: Daemon,
     translators: [Arc<dyn Translator>; 2],
     tasks: TaskGroup,
     headers: Vec<(&'static str, String)>,
@@ -40,27 +41,40 @@ pub(super) fn token(subject: Option<&str>, secret: &str) -> Value {
     json!({"Subject": subject, "Kind": "token", "Digest": digest(secret.as_bytes())})
 }
 
+fn daemon(fake: &Arc<Fake>, tasks: &TaskGroup, translators: &[Arc<dyn Translator>]) -> Daemon {
+    let mut daemon = Daemon::new(fake.clone(), &Shutdown::default(), tasks.clone());
+    translators.iter().for_each(|it| daemon.attach(&**it));
+    daemon
+}
+
 impl User {
     /// Root on a new node.
     pub(super) fn root() -> Self {
         let (fake, tasks) = (Arc::new(Fake::new(1)), TaskGroup::new());
         fake.upgrade(env!("CARGO_PKG_VERSION"));
-        let native = Native::new(fake.clone(), &Shutdown::default(), tasks.clone());
         let translators: [Arc<dyn Translator>; 2] = [
             Arc::new(swarm_docker::Docker::default()),
             Arc::new(swarm_kubectl::Kubernetes::default()),
         ];
-        Self { fake, native, translators, tasks, headers: Vec::new() }
+        let daemon = daemon(&fake, &tasks, &translators);
+        Self {
+            fake,
+            native: Native::clone(&daemon),
+            daemon,
+            translators,
+            tasks,
+            headers: Vec::new(),
+        }
     }
 
     /// The same client, on APIs that have forgotten all but the cluster's state.
     pub(super) fn restarted(&self) -> Self {
-        let native = Native::new(self.fake.clone(), &Shutdown::default(), self.tasks.clone());
-        Self { native: native.for_caller(self.native.caller().clone()), ..self.clone() }
+        let daemon = daemon(&self.fake, &self.tasks, &self.translators);
+        Self { native: daemon.for_caller(self.native.caller().clone()), daemon, ..self.clone() }
     }
 
     pub(super) fn being(&self, caller: Caller) -> Self {
-        Self { native: self.native.for_caller(caller), headers: Vec::new(), ..self.clone() }
+        Self { native: self.daemon.for_caller(caller), headers: Vec::new(), ..self.clone() }
     }
 
     pub(super) fn holding(&self, token: &str) -> Self {
