@@ -12,7 +12,7 @@ use swarm_model::amendment::Amend;
 use swarm_model::anchor::StoreName;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
-use swarm_model::port::{HostPort, Port};
+use swarm_model::port::{HostPort, Port, PublishMode};
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
 use swarm_net::clock::RandomIds;
@@ -69,7 +69,10 @@ fn release_ports(api: &Api, view: &View, edits: &mut Vec<Edit>) {
         let (Edit::CreateService { id, spec } | Edit::UpdateService { id, spec, .. }) = edit else {
             continue;
         };
-        let held = view.services.get(id).into_iter().flat_map(|it| &it.spec.task_template.ports);
+        let stored = view.services.get(id).filter(|it| only_ports_differ(&it.spec, spec));
+        let held = stored.into_iter().flat_map(|it| &it.spec.task_template.ports);
+        // The tasks of both services would wait for each other's host port.
+        let held = held.filter(|port| port.mode == PublishMode::Ingress);
         let first_taker = held.filter_map(|port| {
             takers.get(&port.host())?.iter().find(|(_, it)| it.excludes(port)).map(|it| it.0)
         });
@@ -87,6 +90,13 @@ fn release_ports(api: &Api, view: &View, edits: &mut Vec<Edit>) {
             edits.insert(at, edit);
         }
     }
+}
+
+/// A new version may fail, and could not roll back once another service has the port.
+fn only_ports_differ(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let mut template = new.task_template.clone();
+    template.ports.clone_from(&old.task_template.ports);
+    template == old.task_template
 }
 
 /// A service of 0.12 has a folder's files beside those of its image. It may need them, and must not restart.
