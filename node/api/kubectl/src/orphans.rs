@@ -34,7 +34,11 @@ pub(crate) fn has_pods(view: &View, service: &Service) -> bool {
 
 /// Removes an orphaned service after the deletion of its last pod.
 pub(crate) async fn tidy(daemon: &Node, id: ServiceId) {
-    let view = daemon.0.backend().view();
+    if !daemon.0.backend().view().services.get(&id).is_some_and(|it| it.spec.is_orphaned) {
+        return;
+    }
+    // A follower may not have applied the deletion yet.
+    let view = daemon.read().await.view().clone();
     if let Some(service) =
         view.services.get(&id).filter(|it| it.spec.is_orphaned && !has_pods(&view, it))
     {

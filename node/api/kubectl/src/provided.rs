@@ -32,11 +32,16 @@ pub(crate) fn is_active(view: &View) -> bool {
 pub(crate) async fn prepare(daemon: &Node, target: &Target) {
     let (view, kind) = (daemon.0.backend().view(), target.resource.kind());
     let mut edits = Vec::new();
-    if is_active(&view) {
-        if MEMBERS.iter().any(|it| it.0 == kind) && view.is_tenant(&target.key().home()) {
-            edits = members(daemon, &view, &target.namespace, true);
-        }
-    } else if view.all_run("0.10.0") && (view.is_migrated || view.object_owners.is_empty()) {
+    let is_ready = || view.all_run("0.10.0") && (view.is_migrated || view.object_owners.is_empty());
+    let is_first = !is_active(&view) && is_ready();
+    if (is_first || is_active(&view))
+        && MEMBERS.iter().any(|it| it.0 == kind)
+        && view.is_tenant(&target.key().home())
+        && !(is_first && NAMESPACES.contains(&&*target.namespace))
+    {
+        edits = members(daemon, &view, &target.namespace, true);
+    }
+    if is_first {
         for name in NAMESPACES {
             edits.extend(put(daemon, &view, &namespace_key(name), json!({"apiVersion": "v1"})));
             edits.extend(members(daemon, &view, name, true));
@@ -94,6 +99,9 @@ pub(crate) async fn reconcile(node: &Node, view: &View, name: &str) -> Result<()
 
 /// Gives a provided ServiceAccount its account, which it only needs for a token.
 pub(crate) async fn open_account(daemon: &Node, namespace: &str, name: &str) -> Result<(), Error> {
+    if let Some(target) = Target::of("v1", &["namespaces", namespace, "serviceaccounts", name]) {
+        prepare(daemon, &target).await;
+    }
     let key = ResourceKey::new("ServiceAccount", namespace, name);
     let reading = daemon.read_cluster().await?;
     if let Some(record) =

@@ -156,3 +156,12 @@ async fn only_a_caller_who_may_write_gets_the_state_of_a_translation() {
     }
     assert!(!editor.native.backend().admit_translation().unwrap().view().services.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_request_of_a_tenant_can_be_for_a_token_of_its_default_account() {
+    let (root, _) = tenants().await;
+    let request = "POST /api/v1/namespaces/shop/serviceaccounts/default/token";
+    let (status, text) = root.send(request, &json!({"spec": {}})).await;
+    assert_ne!(status, 404, "{text}");
+    assert!(root.within("shop").get("/v1/accounts").await.to_string().contains("shop/default"));
+}
