@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_control::availability::stalled_by;
 use swarm_control::why_stranded;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, HOUR};
 use swarm_model::anchor::{Anchor, anchor};
@@ -88,6 +89,7 @@ impl<'a> Examination<'a> {
             .or_else(|| self.failed_job())
             .or_else(|| self.overdue_job())
             .or_else(|| self.missing_tasks(AlertRule::ServiceDegraded))
+            .or_else(|| self.stalled_update())
             .or_else(|| self.without_nodes())
             .or_else(|| self.crashes(ends))
     }
@@ -237,6 +239,14 @@ impl<'a> Examination<'a> {
         let step = ("Correct the cause, and update the service again.", Verb::ServiceTasks);
         let found = self.found(AlertRule::UpdateFailed, what, task, step);
         Some(AlertProblem { cause: problem::one_line(&update.reason), ..found })
+    }
+
+    /// A rollout of Kubernetes goes on after its deadline, while the old pods serve.
+    fn stalled_update(&self) -> Option<AlertProblem> {
+        self.threshold(AlertRule::UpdateFailed)?;
+        let task = stalled_by(self.view, self.service)?;
+        let step = ("Correct the cause, or undo the rollout.", Verb::ServiceTasks);
+        Some(self.found(AlertRule::UpdateFailed, "is stuck in its update", Some(task), step))
     }
 
     fn failed_job(&self) -> Option<AlertProblem> {

@@ -20,7 +20,10 @@ use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::probe::{Health, HealthState};
 use swarm_model::record::Record;
 use swarm_model::resource::{ResourceKey, ResourceSpec};
+use swarm_model::rollout::RolloutSpec;
 use swarm_model::runtime::NetworkReference;
+use swarm_model::service::ServiceSpec;
+use swarm_model::share::Share;
 use swarm_model::task::{Task, TaskStatus};
 
 use crate::NOTHING;
@@ -63,6 +66,27 @@ fn a_pod_whose_container_cannot_start_is_down_within_its_start_timeout() {
         site.run(110);
         assert_eq!(site.told(), expect);
     }
+}
+
+#[test]
+fn a_rollout_that_exceeds_its_deadline_is_told_although_the_old_pods_serve() {
+    let spec = |program| {
+        let rollout = RolloutSpec {
+            max_surge: Some(Share::Count(1)),
+            max_unavailable: Some(Share::Count(0)),
+            deadline_ms: Some(600_000),
+            ..RolloutSpec::default()
+        };
+        ServiceSpec { rollout: Some(Box::new(rollout)), ..service("web", 2, program) }
+    };
+    let mut site = Site::new(1);
+    let id = site.create(spec("good"));
+    site.run(30);
+    site.start = u64::MAX;
+    site.update(id, spec("other"));
+    site.run(500);
+    assert_eq!(site.told(), NOTHING);
+    check(&mut site, "update-failed web", |it| it.start = 0);
 }
 
 #[test]
