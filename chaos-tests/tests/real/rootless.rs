@@ -7,9 +7,9 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use rustix::process::geteuid;
+use rustix::process::{Signal, geteuid};
 use swarm_chaos::real::site::Site;
-use swarm_chaos::real::{Cluster, Swarm, swarm, wait_until};
+use swarm_chaos::real::{Cluster, Swarm, processes, swarm, wait_until};
 use swarm_model::node::Role;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -202,6 +202,32 @@ async fn nobody_takes_an_endpoint_while_its_task_runs() -> Result<()> {
         (has_ended && can_take(at).ok()?).then_some(())
     })
     .await
+}
+
+#[test(needs(PERL))]
+async fn a_killed_endpoint_holder_is_replaced() -> Result<()> {
+    let mut cluster = Cluster::empty()?;
+    let dir = start(&mut cluster, None, &["init", "--foreground"]).await?;
+    cluster.settled().await?;
+    run(&dir, "network create shop").await?;
+    create(&dir, "--name api --label swarm.ports=7070", "{{.Task.Address}}", "7070").await?;
+    let at = run(&dir, "exec api.1 printenv SWARM_ENDPOINT_API_7070").await?.trim().parse()?;
+    let holder = || {
+        let all = cluster.nodes()[0].task_processes().ok()?;
+        all.iter().find(|it| it.command.contains("endpoint-holder")).map(|it| it.pid)
+    };
+    let killed = holder().context("no holder")?;
+
+    processes::signal(killed, Signal::KILL)?;
+    wait_until("another holder runs", SOON, async || holder().filter(|it| *it != killed)).await?;
+    let log = fs::read_to_string(cluster.node(0).log_file())?;
+    ensure!(log.matches("the endpoint holder has exited").count() == 1, "{log}");
+
+    // The proxy has finished its request to the holder when it gives a new task its endpoints.
+    create(&dir, "--name front", "{{.Task.Address}}", "7070").await?;
+    cluster.node(0).kill()?;
+    ensure!(!can_take(at)?, "the endpoint is free while the daemon is down");
+    Ok(())
 }
 
 #[test]

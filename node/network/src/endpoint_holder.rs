@@ -85,8 +85,19 @@ impl Holder {
     /// # Errors
     /// When the holder has exited, or cannot bind an address. Drop the connection then, and open another.
     pub fn hold(&mut self, addresses: &Addresses) -> io::Result<()> {
+        self.0.set_nonblocking(false)?;
         write(&mut self.0, addresses)?;
         read::<Result<(), String>>(&mut self.0)?.map_err(io::Error::other)
+    }
+
+    /// A non-blocking copy of the connection, which becomes readable when the holder exits. Drop it before the
+    /// next request.
+    ///
+    /// # Errors
+    /// When no file descriptor is free.
+    pub fn watch(&self) -> io::Result<UnixStream> {
+        self.0.set_nonblocking(true)?;
+        self.0.try_clone()
     }
 }
 

@@ -54,6 +54,16 @@ enum Sockets {
     Rootless(Box<Rootless>),
 }
 
+impl Sockets {
+    /// See [`Rootless::holder_exit`]. A node with root has no holder.
+    async fn holder_exit(&mut self) {
+        match self {
+            Self::Root(_) => std::future::pending().await,
+            Self::Rootless(rootless) => rootless.holder_exit().await,
+        }
+    }
+}
+
 /// Runs until the node stops. `listen` is the listening address of the mesh.
 pub(crate) async fn run(proxying: Arc<Proxying>, listen: SocketAddr) {
     proxying.tasks.token().run_until_cancelled(Box::pin(follow(&proxying, listen))).await;
@@ -99,6 +109,7 @@ async fn follow(proxying: &Arc<Proxying>, listen: SocketAddr) {
             changed = views.changed() => if changed.is_err() { return },
             changed = members.changed() => if changed.is_err() { return },
             () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
+            () = sockets.holder_exit() => again = Some(Instant::now() + RETRY),
         }
         sleep(GATHER).await;
     }

@@ -15,6 +15,8 @@ use swarm_model::view::View;
 use swarm_network::control::TakenPort;
 use swarm_network::endpoint_holder::{Addresses, Holder, listen_at};
 use swarm_runtime::process::TASKS;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixStream;
 
 use super::endpoints::Endpoints;
 use super::files;
@@ -162,6 +164,18 @@ impl Rootless {
         }
         self.hold_failed = held.is_err();
         self.holder = held.ok();
+    }
+
+    /// Waits until the endpoint holder exits. The next [`Self::apply`] then starts another.
+    ///
+    /// # Cancel safety
+    /// Safe: the closed connection stays readable.
+    pub(super) async fn holder_exit(&mut self) {
+        let watched = self.holder.as_ref().map(|(it, _)| it.watch().and_then(UnixStream::from_std));
+        let Some(Ok(mut connection)) = watched else { return std::future::pending().await };
+        connection.read_u8().await.ok();
+        tracing::warn!("the endpoint holder has exited: starting another");
+        self.holder = None;
     }
 
     /// Updates the endpoint files. A full disk must not keep tasks from starting, so a failure is only logged.
