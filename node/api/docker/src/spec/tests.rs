@@ -120,6 +120,29 @@ fn a_health_check_without_a_test_changes_the_timing_of_the_images_check() {
 }
 
 #[test]
+fn an_update_of_an_inheriting_health_check_gives_only_the_setting_that_it_names() {
+    let (mut of_stack, _) = created(
+        r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"app:1",
+        "Healthcheck":{"Test":["CMD","check"]}}}}"#,
+    );
+    of_stack.labels.remove(round_trip::LABEL);
+    let updated = |before: &service::ServiceSpec, field: &str, value: u64| {
+        let mut shown = round_trip::show(before, true);
+        shown["TaskTemplate"]["ContainerSpec"]["Healthcheck"][field] = value.into();
+        sent(before, &shown.to_string(), NEWEST).expect("is valid").0
+    };
+    let given = |spec: &service::ServiceSpec| spec.task_template.runtime.container()?.health_timing;
+    let none = ProbeTiming::default();
+
+    let patient = updated(&of_stack, "Retries", 5);
+    assert_eq!(given(&patient), Some(ProbeTiming { retries: 5, ..none }));
+    for (before, retries) in [(&of_stack, 0), (&patient, 5)] {
+        let slow = updated(before, "Interval", 30_000_000_000);
+        assert_eq!(given(&slow), Some(ProbeTiming { interval_ms: 30_000, retries, ..none }));
+    }
+}
+
+#[test]
 fn a_service_without_options_has_the_defaults_of_swarm_but_pauses_a_failed_update() {
     let (spec, warnings) = created(
         r#"{"Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"app:1","Init":false,"DNSConfig":{}},

@@ -6,7 +6,7 @@ use swarm_model::ingress::INGRESS;
 use swarm_model::labels::Labelled as _;
 use swarm_model::placement::Preference as Goal;
 use swarm_model::port;
-use swarm_model::probe::{Check, Probe, ProbeTiming};
+use swarm_model::probe::{Check, ProbeTiming};
 use swarm_model::resources::ResourceRequirements;
 use swarm_model::restart;
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
@@ -205,7 +205,7 @@ fn container(template: &TaskTemplate) -> ContainerSpec {
         },
         mounts: program.mounts.iter().map(mounts::to_docker).collect(),
         stop_grace_period: Some(nanos(template.stop_grace_ms)),
-        healthcheck: template.health.as_ref().and_then(healthcheck),
+        healthcheck: healthcheck(template),
         secrets: secrets(program),
         configs: configs(program),
         ..ContainerSpec::default()
@@ -268,17 +268,25 @@ fn isolated(shown: ContainerSpec, container: &Container) -> ContainerSpec {
     }
 }
 
-/// The health check for a command probe. Docker cannot express other probes.
-fn healthcheck(probe: &Probe) -> Option<Healthcheck> {
+/// The health check for a command probe. Docker cannot express other probes. A setting that the probe inherits
+/// from its image is 0, because a client sends back what it was shown.
+fn healthcheck(template: &TaskTemplate) -> Option<Healthcheck> {
+    let probe = template.health.as_ref()?;
     let Check::Command(command) = &probe.check else { return None };
+    let given = template.runtime.container().and_then(|it| it.health_timing);
+    let shown = |field: fn(ProbeTiming) -> u64, own: u64| {
+        let is_omitted = probe.docker_timing && given.is_some_and(|it| field(it) == 0);
+        if is_omitted && own == field(ProbeTiming::DOCKER) { 0 } else { own }
+    };
     let words = command.iter().map(|word| plain(word));
+    let retries = shown(|it| it.retries.into(), probe.retries.into());
     Some(Healthcheck {
         test: std::iter::once("CMD".to_owned()).chain(words).collect(),
-        interval: nanos(probe.interval_ms),
-        timeout: nanos(probe.timeout_ms),
+        interval: nanos(shown(|it| it.interval_ms, probe.interval_ms)),
+        timeout: nanos(shown(|it| it.timeout_ms, probe.timeout_ms)),
         start_period: nanos(probe.start_period_ms),
-        start_interval: nanos(probe.start_interval_ms),
-        retries: probe.retries,
+        start_interval: nanos(shown(|it| it.start_interval_ms, probe.start_interval_ms)),
+        retries: retries.try_into().unwrap_or(probe.retries),
     })
 }
 
