@@ -8,10 +8,10 @@ use swarm_access::resources::{SERVICES, UPDATE};
 use swarm_model::history::{Cause, History};
 use swarm_model::id::ServiceId;
 use swarm_model::kind::Kind;
-use swarm_model::service;
+use swarm_model::service::{self, ServiceMode};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_native::types::{ServiceEntry, UpdateStatus};
+use swarm_native::types::{ServiceCounts, ServiceEntry, UpdateStatus};
 
 use super::attachments::{VirtualIp, virtual_ips};
 use super::call::Call;
@@ -61,6 +61,17 @@ struct Counts {
     running_tasks: u32,
     desired_tasks: u32,
     completed_tasks: u32,
+}
+
+impl Counts {
+    fn of(mode: &ServiceMode, own: ServiceCounts) -> Self {
+        let ServiceCounts { running_tasks, mut desired_tasks, completed_tasks, .. } = own;
+        // Docker's client takes the sum of the desired and the completed tasks for the size of a global job.
+        if matches!(mode, ServiceMode::GlobalJob {}) {
+            desired_tasks = desired_tasks.saturating_sub(completed_tasks);
+        }
+        Self { running_tasks, desired_tasks, completed_tasks }
+    }
 }
 
 /// The state of an update in Docker's form; `None` if the update ended before `changed_at`, the time of the last
@@ -122,7 +133,7 @@ fn endpoint(view: &View, entry: &ServiceEntry, shown: &Value) -> Endpoint {
 }
 
 fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
-    let (service, status) = (&entry.service, &entry.service_status);
+    let service = &entry.service;
     let spec = round_trip::show(&service.spec, with_defaults);
     let history = view.histories.get(&service.id);
     let newest = history.and_then(|history| history.records().last());
@@ -141,11 +152,7 @@ fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
         endpoint: endpoint(view, entry, &spec),
         spec,
         previous_spec: previous_spec(view, entry).map(|it| round_trip::show(it, with_defaults)),
-        service_status: Some(Counts {
-            running_tasks: status.running_tasks,
-            desired_tasks: status.desired_tasks,
-            completed_tasks: status.completed_tasks,
-        }),
+        service_status: Some(Counts::of(&service.spec.mode, entry.service_status)),
         update_status,
         job_status,
     }
@@ -285,6 +292,14 @@ mod tests {
     use swarm_model::actor::Actor;
     use swarm_model::history::SpecRecord;
     use swarm_model::meta::Version;
+
+    #[test]
+    fn the_completed_tasks_of_a_global_job_are_no_longer_desired() {
+        let own = ServiceCounts { desired_tasks: 3, completed_tasks: 2, ..Default::default() };
+        assert_eq!(Counts::of(&ServiceMode::GlobalJob {}, own).desired_tasks, 1);
+        let replicated = ServiceMode::ReplicatedJob { completions: 3, max_concurrent: 0 };
+        assert_eq!(Counts::of(&replicated, own).desired_tasks, 3);
+    }
 
     #[test]
     fn a_failed_update_is_rolled_back_only_once() {
