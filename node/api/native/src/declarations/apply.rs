@@ -106,6 +106,7 @@ pub(crate) async fn perform(
     let mut complete = complete(api, &read.view, request, pull).await?;
     let pruned = set.as_ref().filter(|_| prune);
     complete.records.removed = sets::resources(&api.backend, &read.view, pruned);
+    complete.fallbacks.extend(sets::unreadable(&api.backend, pruned));
     Box::pin(super::manifests::check_removal(api, &complete.records.removed, is_dry)).await?;
     let shared = pruned.filter(|it| sets::has_namesake(&api.backend, &read.view, it));
     if let Some(set) = shared {

@@ -95,6 +95,7 @@ pub(crate) async fn translate(
         kept.iter().for_each(|key| spare(&read.view, key, &mut changes));
         reviewed.held.into_iter().for_each(|it| hold(&read.view, it, &mut changes));
         reviewed.warnings.extend(changes.warnings.iter().map(ToString::to_string));
+        reviewed.warnings.extend(sets::unreadable(own, pruned));
         match Box::pin(commit(&api, write.clone(), read.clone(), changes, options)).await {
             Ok(mut done) => {
                 done.warnings.splice(..0, reviewed.warnings);

@@ -1,10 +1,13 @@
 //! Decides which members of a set a request prunes. Each namespace has its own sets, but a set of Kubernetes
 //! objects can span namespaces. A resource therefore records the namespace of the request that created it.
 
-use swarm_access::resources::DELETE;
+use std::collections::BTreeSet;
+
+use swarm_access::resources::{DELETE, GET, LIST, SERVICES};
 use swarm_access::{Action, Denial};
 use swarm_control::declare::Set;
 use swarm_gate::Pass;
+use swarm_kube::hook;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::namespace::Namespace;
 use swarm_model::place::Place;
@@ -52,6 +55,29 @@ pub(crate) fn resources(pass: &Pass, view: &View, set: Option<&Set>) -> Vec<Reso
         .into_iter()
         .filter(|it| is_own(pass, it) && pass.lens().shows_resource(&it.key));
     own.map(|it| it.key.clone()).collect()
+}
+
+/// A warning if the pruned `set` has resources that the caller may not read, which [`resources`] leaves out. It
+/// has only their kinds, and only for namespaces whose services the caller may list.
+pub(crate) fn unreadable(pass: &Pass, set: Option<&Set>) -> Option<String> {
+    let Set::Named(name) = set? else { return None };
+    let whole = pass.admit_translation().ok()?.view();
+    let home = pass.selection().namespace().unwrap_or_default();
+    let is_left = |it: &&ResourceSpec| {
+        let namespace = it.key.namespace.parse().unwrap_or_else(|_none| home.clone());
+        is_own(pass, it)
+            && !(hook::was_hook(it) || hook::is_kept(it))
+            && !pass.rights().allows(&Action::on_key(GET, &it.key))
+            && pass.rights().allows(&Action::new(LIST, SERVICES, Some(&namespace)))
+    };
+    let left = all(&whole, set).into_iter().filter(is_left);
+    let kinds = Vec::from_iter(BTreeSet::from_iter(left.map(|it| it.key.kind.as_str()))).join(", ");
+    (!kinds.is_empty()).then(|| {
+        format!(
+            "--prune leaves the objects of the set {name} that you may not read ({kinds}): \
+             ask someone who may delete them to apply the file"
+        )
+    })
 }
 
 /// The services and named objects in the request's set.

@@ -116,6 +116,25 @@ async fn a_manifest_is_authorized_as_the_objects_that_it_names() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_prune_warns_of_the_members_that_the_caller_may_not_read() {
+    let root = User::root();
+    let owner = root.user("o", &["owner shop"]).await;
+    let editor = root.user("e", &["editor shop"]).await;
+    let stranger = root.user("s", &["editor blog"]).await;
+    let (prune, bound) =
+        (format!("{APPLY}?set=app&prune=true"), binding(["ClusterRole", "view"], ["User", "e"]));
+    let warns = |answer: Value| answer["Warnings"].to_string().contains("not read (RoleBinding)");
+    owner.ok(&prune, &file("shop", &bound)).await;
+
+    assert!(warns(editor.ok("POST /v1/apply?set=app&prune=true", &json!({})).await));
+    assert!(warns(editor.ok(&prune, &file("shop", &config_map("c"))).await));
+    assert!(!warns(stranger.ok(&prune, &file("blog", &config_map("c"))).await));
+    owner.get(&format!("{RBAC}/rolebindings/b")).await;
+    assert!(!warns(owner.ok(&prune, &file("shop", &config_map("c"))).await));
+    assert!(!warns(editor.ok(&prune, &file("shop", &config_map("c"))).await));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rule_reaches_no_other_group_and_no_more_than_its_subresource() {
     let root = User::root();
     root.ok(APPLY, &file("shop", &deployment("web"))).await;
