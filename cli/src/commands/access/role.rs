@@ -111,10 +111,8 @@ impl Role {
                 let all = all.await?;
                 let find = |place| all.iter().find(|it| it.name == name && it.namespace == place);
                 let role = find(namespace).or_else(|| find(None)).ok_or_else(|| {
-                    Failure::new(
-                        Exit::NotFound,
-                        format!("there is no role {name}: see `swarm role ls`"),
-                    )
+                    let missing = || format!("there is no role {name}: see `swarm role ls`");
+                    Failure::new(Exit::NotFound, elsewhere(&all, &name).unwrap_or_else(missing))
                 })?;
                 if let Some(format) = format.filter(|it| *it != Format::Table) {
                     return inspect::one(&serde_json::json!(role), &format);
@@ -129,16 +127,25 @@ impl Role {
             }
             Self::Rm { names } => {
                 let namespace = namespace.map(|it| it.to_string());
-                remove(
-                    client,
-                    "/v1/roles",
-                    &names,
-                    namespace.as_deref().map(|it| ("namespace", it)).as_slice(),
-                )
-                .await
+                let query = namespace.as_deref().map(|it| ("namespace", it));
+                let removed = remove(client, "/v1/roles", &names, query.as_slice()).await;
+                if removed.is_err() && namespace.is_none() {
+                    let all = all.await.unwrap_or_default();
+                    let advice = names.iter().filter_map(|name| elsewhere(&all, name));
+                    advice.for_each(|it| output::warning(&it));
+                }
+                removed
             }
         }
     }
+}
+
+/// The advice for a role that exists only in namespaces.
+fn elsewhere(all: &[RoleEntry], name: &str) -> Option<String> {
+    let namesakes = all.iter().filter(|it| it.name == name);
+    let options = namesakes.map(|it| Some(format!("-n {}", it.namespace.as_ref()?)));
+    let options = options.collect::<Option<Vec<_>>>().filter(|it| !it.is_empty())?;
+    Some(format!("the role {name} belongs to a namespace: use {}", options.join(" or ")))
 }
 
 /// Parses `--rule`. Each resource gets its own rule, because a rule combines all its groups and resources.
@@ -189,6 +196,19 @@ fn parse(text: &str) -> Result<Vec<Rule>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advice_for_a_role_of_a_namespace_has_the_option() {
+        let role = |name: &str, namespace: Option<&str>| RoleEntry {
+            name: name.to_owned(),
+            namespace: namespace.map(|it| it.parse().unwrap()),
+            rules: Vec::new(),
+            built_in: false,
+        };
+        let all = [role("own", Some("shop")), role("both", None), role("both", Some("shop"))];
+        assert!(elsewhere(&all, "own").unwrap().ends_with("use -n shop"));
+        assert_eq!((elsewhere(&all, "both"), elsewhere(&all, "none")), (None, None));
+    }
 
     #[test]
     fn rules_name_nouns_or_resources_of_kubernetes() {
