@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use swarm_access::Action;
+use swarm_access::resources::{GET, LIST, SERVICES};
 use swarm_model::id::ServiceId;
 use swarm_model::object::Object;
 use swarm_model::view::View;
@@ -20,6 +22,23 @@ impl Pass {
         let whole = self.gate.backend.view();
         let kinds = ["Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding"];
         View { access: whole.access.clone(), ..resources(&whole, &kinds) }
+    }
+
+    /// A view with only the Kubernetes objects with `link` that the caller may not read, in the namespaces whose
+    /// services the caller may list.
+    pub fn unreadable_resources(&self, link: &str) -> View {
+        let (whole, mut view) = (self.gate.backend.view(), View::default());
+        let home = self.selection().namespace().unwrap_or_default();
+        for record in whole.resources.linked(link) {
+            let key = &record.spec.key;
+            let namespace = key.namespace.parse().unwrap_or_else(|_none| home.clone());
+            if !self.rights().allows(&Action::on_key(GET, key))
+                && self.rights().allows(&Action::new(LIST, SERVICES, Some(&namespace)))
+            {
+                view.resources.put(record.clone());
+            }
+        }
+        view
     }
 
     /// The networks that a visible service has joined. A grant in one namespace does not show that of all pods.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_access::resources::{DELETE, GET, LIST, SERVICES};
+use swarm_access::resources::DELETE;
 use swarm_access::{Action, Denial};
 use swarm_control::declare::Set;
 use swarm_gate::Pass;
@@ -58,19 +58,13 @@ pub(crate) fn resources(pass: &Pass, view: &View, set: Option<&Set>) -> Vec<Reso
 }
 
 /// A warning if the pruned `set` has resources that the caller may not read, which [`resources`] leaves out. It
-/// has only their kinds, and only for namespaces whose services the caller may list.
+/// has only their kinds.
 pub(crate) fn unreadable(pass: &Pass, set: Option<&Set>) -> Option<String> {
     let Set::Named(name) = set? else { return None };
-    let whole = pass.admit_translation().ok()?.view();
-    let home = pass.selection().namespace().unwrap_or_default();
-    let is_left = |it: &&ResourceSpec| {
-        let namespace = it.key.namespace.parse().unwrap_or_else(|_none| home.clone());
-        is_own(pass, it)
-            && !(hook::was_hook(it) || hook::is_kept(it))
-            && !pass.rights().allows(&Action::on_key(GET, &it.key))
-            && pass.rights().allows(&Action::new(LIST, SERVICES, Some(&namespace)))
-    };
-    let left = all(&whole, set).into_iter().filter(is_left);
+    let hidden = pass.unreadable_resources(&swarm_kube::links::member_of(name.as_str()));
+    let is_left =
+        |it: &&ResourceSpec| is_own(pass, it) && !hook::was_hook(it) && !hook::is_kept(it);
+    let left = all(&hidden, set).into_iter().filter(is_left);
     let kinds = Vec::from_iter(BTreeSet::from_iter(left.map(|it| it.key.kind.as_str()))).join(", ");
     (!kinds.is_empty()).then(|| {
         format!(
