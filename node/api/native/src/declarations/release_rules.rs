@@ -69,7 +69,10 @@ fn release_ports(api: &Api, view: &View, edits: &mut Vec<Edit>) {
         let (Edit::CreateService { id, spec } | Edit::UpdateService { id, spec, .. }) = edit else {
             continue;
         };
-        let stored = view.services.get(id).filter(|it| only_ports_differ(&it.spec, spec));
+        let stored = view.services.get(id);
+        if stored.is_some_and(|it| changes_ports_and_more(&it.spec, spec)) {
+            return;
+        }
         let held = stored.into_iter().flat_map(|it| &it.spec.task_template.ports);
         // The tasks of both services would wait for each other's host port.
         let held = held.filter(|port| port.mode == PublishMode::Ingress);
@@ -93,10 +96,10 @@ fn release_ports(api: &Api, view: &View, edits: &mut Vec<Edit>) {
 }
 
 /// A new version may fail, and could not roll back once another service has the port.
-fn only_ports_differ(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+fn changes_ports_and_more(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let mut template = new.task_template.clone();
     template.ports.clone_from(&old.task_template.ports);
-    template == old.task_template
+    template != new.task_template && template != old.task_template
 }
 
 /// A service of 0.12 has a folder's files beside those of its image. It may need them, and must not restart.

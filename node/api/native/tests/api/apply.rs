@@ -393,11 +393,11 @@ async fn a_port_moves_to_a_service_that_is_declared_earlier() {
     assert_eq!(apply(&it, "", &swapped).await, ["service a updated", "service b updated"]);
     let ring = [service("proxy", 8082), service("a", 8081), service("b", 8080)];
     assert_eq!(apply(&it, "", &json!({"Services": ring})).await.len(), 3);
-    let mut renewed = [service("a", 8080), service("b", 8081)];
-    for service in &mut renewed {
-        service["TaskTemplate"]["Runtime"]["Process"]["Command"] = json!(["y"]);
+    for at in [0, 1] {
+        let mut renewed = [service("a", 8080), service("b", 8081)];
+        renewed[at]["TaskTemplate"]["Runtime"]["Process"]["Command"] = json!(["y"]);
+        assert_eq!(it.client.post("/v1/apply", &json!({"Services": renewed})).await.status, 409);
     }
-    assert_eq!(it.client.post("/v1/apply", &json!({"Services": renewed})).await.status, 409);
     let shared = json!({"Services": [service("a", 8080), service("b", 8080)]});
     let refused = it.client.post("/v1/apply", &shared).await;
     assert_eq!(refused.status, 409, "{refused:?}");
