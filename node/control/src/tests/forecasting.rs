@@ -339,6 +339,18 @@ fn forecast_of_a_job_without_a_node_has_its_unfinished_run() {
 }
 
 #[test]
+fn forecast_of_a_global_job_whose_node_is_closed_has_its_failed_run() {
+    let cluster = Cluster::new(1);
+    let ops = vec![
+        create(&cluster, batch("all", None, template("once"))),
+        drain(&cluster, cluster.nodes[0]),
+    ];
+    let (told, _) = forecast_of(&cluster, ops).expect("the ops are accepted");
+    let run = told.services[0].run.as_ref().expect("a run begins");
+    assert_eq!((run.state.as_str(), told.is_well()), ("failed", false), "{told:#?}");
+}
+
+#[test]
 fn forecast_of_a_scheduled_job_has_its_next_due_time_and_starts_no_scheduled_run() {
     let mut cluster = Cluster::new(1);
     let mut nightly = job("nightly", 1, 0, "once");

@@ -61,10 +61,11 @@ pub(super) fn end_of(
         let reason = "all its nodes were removed from the cluster".to_owned();
         return Some(if none { RunPhase::Failed { reason } } else { RunPhase::Complete });
     }
+    let Some(deadline) = round.service.spec.job.deadline_ms else { return stranded(round, run) };
     if round.facts.still {
+        // A forecast does not know how long tasks work, so it cannot tell whether they meet a deadline.
         return None;
     }
-    let Some(deadline) = round.service.spec.job.deadline_ms else { return stranded(round, run) };
     let deadline = Duration::from_millis(deadline);
     let (due, now) = (run.started_at.after(deadline), round.facts.now);
     if due <= now {
