@@ -3,12 +3,13 @@
 
 use std::sync::OnceLock;
 
-/// The nouns whose objects are in a namespace.
-const OF_NAMESPACE: [&str; 8] =
-    ["service", "stack", "volume", "secret", "config", "network", "exec", "fleet"];
-/// The further nouns that work through a hub. Fleets are managed on the hub itself.
-const OF_SITE: [&str; 9] =
-    ["node", "status", "alert", "image", "namespace", "log-sink", "trust", "top", "system"];
+/// The commands that act in the selected namespace, by their first words.
+const OF_NAMESPACE: &str = "service,stack,volume,secret,config,network,balancer,image,apply,plan,exec,cp,forward,\
+    top,fleet,events,audit,registry login,registry logout,alert ls,alert channel,alert silence,\
+    trust ls,trust add,trust rm";
+/// The commands that act on this machine or on the hub itself. All others work through a hub.
+const OF_NO_SITE: &str = "init,join,daemon,start,unlock,dev,doctor,leave,recover,backup,upgrade,context,login,\
+    dashboard,fleet,plan fleet,site,bundle,completion,help,hub join";
 
 static GIVEN: OnceLock<Place> = OnceLock::new();
 
@@ -30,12 +31,17 @@ impl Place {
         let rest = rest.split('`').next().unwrap_or(rest);
         let has = |options: &[&str]| rest.split(' ').any(|it| options.contains(&it));
         let skipped = if rest.starts_with("-n ") { 2 } else { 0 };
-        let noun = rest.split(' ').nth(skipped).unwrap_or_default();
-        let is_scoped = OF_NAMESPACE.contains(&noun);
-        let site =
-            self.site.as_ref().filter(|_| is_scoped && noun != "fleet" || OF_SITE.contains(&noun));
-        let namespace =
-            self.namespace.as_ref().filter(|_| is_scoped && !has(&["-n", "--namespace", "-A"]));
+        let is_among = |list: &str| {
+            list.split(',').any(|command| {
+                let mut words = rest.split(' ').skip(skipped);
+                command.split(' ').all(|word| words.next() == Some(word))
+            })
+        };
+        let is_command =
+            rest.split(' ').nth(skipped).is_some_and(|it| it.starts_with(char::is_lowercase));
+        let site = self.site.as_ref().filter(|_| is_command && !is_among(OF_NO_SITE));
+        let is_placed = has(&["-n", "--namespace", "-A", "--upgrades"]);
+        let namespace = self.namespace.as_ref().filter(|_| is_among(OF_NAMESPACE) && !is_placed);
         let options = [("--site", site), ("-n", namespace)];
         options
             .into_iter()
@@ -64,7 +70,19 @@ pub(crate) fn command(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory as _;
+
     use super::*;
+
+    #[test]
+    fn the_listed_commands_exist() {
+        let root = crate::args::Cli::command();
+        for words in OF_NAMESPACE.split(',').chain(OF_NO_SITE.split(',')).filter(|it| *it != "help")
+        {
+            let found = words.split(' ').try_fold(&root, |it, word| it.find_subcommand(word));
+            assert!(found.is_some(), "{words}");
+        }
+    }
 
     #[test]
     fn commands_get_the_site_and_the_namespace_that_they_need() {
@@ -77,6 +95,11 @@ mod tests {
             ("fleet ls", "-n shop fleet ls"),
             ("--site b service ls", "--site b service ls"),
             ("site ls", "site ls"),
+            ("image load", "--site a -n shop image load"),
+            ("alert channel ls", "--site a -n shop alert channel ls"),
+            ("alert settings", "--site a alert settings"),
+            ("trust add KEY --upgrades", "--site a trust add KEY --upgrades"),
+            ("address ls", "--site a address ls"),
             ("start", "start"),
         ] {
             let text = |command| format!("see `swarm {command}` -n, or `swarm {command}`");
