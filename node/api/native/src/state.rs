@@ -49,9 +49,6 @@ const WRITE_LEAST: Duration = Duration::from_secs(2);
 /// Maximum time that a response waits for the local replica to contain the change.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
-/// Maximum number of concurrent sessions with tasks, such as `exec`, through one node's API.
-const SESSIONS_MAX: usize = 512;
-
 /// The state of a request, and the [`Shared`] state. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Api {
@@ -78,8 +75,6 @@ pub(super) struct Shared {
     /// Sites and fleets. It checks no rights, so a handler authorizes first.
     pub(super) federation: Federation,
     pub(super) migrator: Box<dyn Migrator>,
-    /// Limits the number of concurrent sessions.
-    pub(super) sessions: Arc<Semaphore>,
     /// Allows only one container at a time to be paused for a commit to an image.
     pub(super) commits: Arc<Semaphore>,
     /// Lets the API compute only one forecast or rebalance at a time.
@@ -112,7 +107,6 @@ impl Api {
         ending: CancellationToken,
     ) -> Self {
         let backend = Arc::new(pass);
-        let sessions = Arc::new(Semaphore::new(SESSIONS_MAX));
         let commits = Arc::new(Semaphore::new(1));
         let (disk_writes, planning, turn) = Default::default();
         let shared = Arc::new(Shared {
@@ -122,7 +116,6 @@ impl Api {
             ending,
             disk_writes,
             tasks,
-            sessions,
             commits,
             planning,
             turn,

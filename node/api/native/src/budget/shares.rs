@@ -30,6 +30,8 @@ const MEMORY: Sizes = Sizes { own: 80 << 10, all: 96 << 10, spare: 24 << 10, mod
 const THREADS: Sizes = Sizes { own: 1, all: 2, spare: 1, modest: 1 };
 /// The searches of the audit log. Each reads all files of all nodes.
 const SEARCHES: Sizes = Sizes { own: 1, all: 1, spare: 0, modest: 0 };
+/// The sessions with tasks, such as `exec`. One request of kubectl can open many.
+const SESSIONS: Sizes = Sizes { own: 256, all: 512, spare: 64, modest: 8 };
 /// The bytes of responses that all parties may leave unread. Beyond that, each still has [`UNSENT_MODEST`].
 pub(super) const UNSENT_MAX: usize = 32 << 20;
 const UNSENT_MODEST: usize = 2 << 20;
@@ -45,7 +47,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The shares of a node.
 #[derive(Debug)]
 pub(super) struct Shares {
-    totals: [Total; 4],
+    totals: [Total; 5],
     unsent: Arc<AtomicUsize>,
     parties: Mutex<BTreeMap<Option<String>, Arc<Share>>>,
 }
@@ -65,7 +67,7 @@ impl Default for Shares {
             all: semaphore(sizes.all),
             spare: semaphore(sizes.spare),
         };
-        let totals = [BODIES, MEMORY, THREADS, SEARCHES].map(total);
+        let totals = [BODIES, MEMORY, THREADS, SEARCHES, SESSIONS].map(total);
         Self { totals, unsent: Arc::default(), parties: Mutex::default() }
     }
 }
@@ -79,12 +81,13 @@ impl Shares {
         }
         let now = Instant::now();
         parties.retain(|_, it| Arc::strong_count(it) > 1 || !it.debt(now).is_zero());
-        let [bodies, memory, threads, searches] = self.totals.clone().map(|total| match party {
-            Some(_) => Pool::new(total.sizes.own, Some(total)),
-            None => Pool::new(total.sizes.all, None),
-        });
+        let [bodies, memory, threads, searches, sessions] =
+            self.totals.clone().map(|total| match party {
+                Some(_) => Pool::new(total.sizes.own, Some(total)),
+                None => Pool::new(total.sizes.all, None),
+            });
         let (unsent, due) = ([Arc::default(), self.unsent.clone()], Mutex::new(now));
-        let share = Arc::new(Share { bodies, memory, searches, threads, unsent, due });
+        let share = Arc::new(Share { bodies, memory, searches, threads, sessions, unsent, due });
         parties.insert(party, share.clone());
         share
     }
@@ -97,6 +100,7 @@ pub(super) struct Share {
     pub(super) memory: Pool,
     pub(super) searches: Pool,
     pub(super) threads: Pool,
+    pub(super) sessions: Pool,
     /// The bytes of large responses that clients have not read yet: its own, and those of all parties.
     pub(super) unsent: [Arc<AtomicUsize>; 2],
     /// When its debt ends.

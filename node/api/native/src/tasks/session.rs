@@ -28,10 +28,10 @@ use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, Ended};
 use tokio::io::{Interest, ReadHalf, WriteHalf};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{interval, sleep};
 
 use super::websocket_chunks;
+use crate::budget::SessionPermit;
 use crate::errors::{ApiError, Refusal, refusal};
 use crate::serving::consistency::Read;
 use crate::serving::resolve;
@@ -44,17 +44,13 @@ const LOST: u8 = 5;
 /// One of the sessions that this node, and one caller, may have open.
 #[derive(Debug)]
 pub(crate) struct Slot {
-    _of_node: OwnedSemaphorePermit,
+    _of_node: SessionPermit,
     _of_caller: Option<Seat>,
 }
 
 impl Slot {
     pub(crate) fn reserve(api: &Api) -> Result<Self, ApiError> {
-        let slot = Arc::clone(&api.sessions).try_acquire_owned().map_err(|_full| {
-            ApiError::unavailable(
-                "this node has too many open sessions with tasks: end some, or use another node",
-            )
-        })?;
+        let slot = SessionPermit::take(&api.backend)?;
         // One request of kubectl can open many sessions.
         Ok(Self { _of_node: slot, _of_caller: api.backend.seat().map_err(ApiError::too_many)? })
     }
