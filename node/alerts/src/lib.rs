@@ -4,6 +4,7 @@
 
 mod advice;
 pub mod cluster;
+mod crowding;
 pub mod data;
 mod engine;
 mod entry;

@@ -2,12 +2,11 @@
 //!
 //! A node reports only when a summary changes, so the texts have thresholds and no measurements.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
-use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts, HOUR, REPORTED_MAX};
+use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts, HOUR};
 use swarm_model::id::NodeId;
 use swarm_model::namespace::Namespace;
 use swarm_model::ordering::OrderBy as _;
@@ -118,10 +117,7 @@ pub fn machine_problems(
     report.obstacles(facts);
     report.secrets(facts, now);
 
-    let mut all = report.found;
-    all.order_by_key(|it| Reverse(it.rule.severity()));
-    all.truncate(REPORTED_MAX);
-    all
+    crate::crowding::fit_report(report.found, name)
 }
 
 impl Report<'_> {

@@ -16,7 +16,7 @@ use crate::policy::Policy;
 use crate::restarts::Ends;
 use crate::service::{Examination, QUOTAS};
 use crate::slot::{Lapses, idle_dependencies};
-use crate::{cluster, data, expiry, problem};
+use crate::{cluster, crowding, data, expiry, problem};
 
 /// Follows the views of one cluster.
 #[derive(Debug, Default)]
@@ -57,7 +57,8 @@ impl Survey {
         if earlier.revision != view.revision {
             self.timeless = cluster::of_networks(view).chain(cluster::of_failovers(view)).collect();
             self.timeless.extend(cluster::of_quotas(view).chain(cluster::of_images(view)));
-            self.timeless.extend(self.needs.problems(view).chain(data::of_snapshots(view)));
+            self.timeless.extend(crowding::fit_objects(self.needs.problems(view)));
+            self.timeless.extend(data::of_snapshots(view));
         }
         let mut all = nodes::problems(view, announced);
         all.extend(cluster::of_channels(&view.alerts).chain(self.timeless.iter().cloned()));

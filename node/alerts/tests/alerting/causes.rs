@@ -167,7 +167,7 @@ fn a_certificate_is_told_when_its_renewal_is_overdue() {
     }
 }
 
-fn put(site: &mut Site, number: u128, spec: ResourceSpec) {
+pub(crate) fn put(site: &mut Site, number: u128, spec: ResourceSpec) {
     let edit = Edit::PutResource { id: ObjectId::from_raw(number), spec: spec.into() };
     site.apply(Op::EditAll { edits: vec![edit] });
 }

@@ -1,9 +1,13 @@
 //! What the channels of tenants get.
 
+use swarm_alerts::{MachineFacts, StoredCertificate, machine_problems};
 use swarm_model::alert::{AlertChannel, AlertEdit, Alerts, ChannelOwner};
+use swarm_model::command::Op;
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Reachability::{Down, Ready};
+use swarm_model::resource::{ResourceKey, ResourceSpec};
 use swarm_model::service::ServiceSpec;
+use swarm_model::units::Timestamp;
 
 use crate::site::{NODE, Site, service};
 
@@ -92,4 +96,38 @@ fn a_noisy_tenant_delays_only_its_own_alerts() {
     create(&mut site, "blog", "web", "bad");
     site.run(200);
     assert_eq!(told(&site.view().alerts, Some("blog")), ["web"]);
+}
+
+#[test]
+fn many_problems_of_some_tenants_hide_none_of_another() {
+    let mut site = Site::new(1);
+    site.run(60);
+    let certificate = |(tenant, number): (&str, u8)| StoredCertificate {
+        namespace: name(tenant),
+        secret: format!("tls-{number}"),
+        validity: (Timestamp::default(), site.now()),
+    };
+    let noisy = ["a", "b", "c", "d"].into_iter().flat_map(|it| (0..4).map(move |n| (it, n)));
+    let stored_certificates = noisy.chain([("quiet", 0)]).map(certificate).collect();
+    let facts = MachineFacts { stored_certificates, ..MachineFacts::default() };
+    let found = machine_problems(&site.view().alerts, (NODE, "n1"), &facts, site.now());
+    assert!(found.iter().any(|it| it.namespace == Some(name("quiet"))), "{found:#?}");
+    let last = found.last().expect("the list is full");
+    assert_eq!((&*last.summary, &last.namespace), ("Node n1 has 2 more problems", &None));
+    site.edit(AlertEdit::Report(NODE, found));
+}
+
+#[test]
+fn the_objects_of_a_namespace_have_few_problems() {
+    let mut site = Site::new(1);
+    site.apply(Op::Migrate { resources: Vec::new(), has_more: false });
+    let body = r#"{"spec": {"defaultBackend": {"service": {"name": "gone"}}}}"#;
+    for number in 0..30 {
+        let key = ResourceKey::new("Ingress", "default", &format!("web-{number}"));
+        let spec = ResourceSpec { key, body: body.to_owned().into(), ..ResourceSpec::default() };
+        crate::causes::put(&mut site, 50 + number, spec);
+    }
+    site.run(600);
+    assert_eq!(site.view().alerts.open.len(), 8);
+    assert!(site.problems.iter().any(|it| it.summary == "Namespace default has 23 more problems"));
 }
