@@ -65,7 +65,7 @@ impl Archive {
         Ok(())
     }
 
-    /// Stores everything that is only in memory, before a shutdown.
+    /// Stores everything that is only in memory, before a shutdown or a likely crash.
     ///
     /// # Errors
     /// As for [`Self::save_hour`].

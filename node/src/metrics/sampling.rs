@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarm_gate::remote::metrics::{Sample, TaskUse, unix_seconds};
 use swarm_metrics::{Archive, History, INTERVAL, Key, MachineMeter};
+use swarm_model::alert::AlertRule;
 use swarm_model::id::TaskId;
 use swarm_model::units;
 use tokio::time::{Instant, sleep};
@@ -22,6 +23,8 @@ const DIR: &str = "metrics";
 const PHASE_MS: u64 = 1000;
 /// The time from the first reading of the counters to the first sample.
 const WARM_UP: Duration = Duration::from_millis(500);
+/// The time between two writes of the history while the machine is in trouble.
+const TROUBLED_PAUSE: Duration = Duration::from_secs(300);
 
 /// The parts of sampling that block.
 struct Recorder {
@@ -30,6 +33,8 @@ struct Recorder {
     archive: Archive,
     begun: Instant,
     is_failing: bool,
+    /// When trouble has last caused a write.
+    rescued: Option<Instant>,
 }
 
 /// Samples until the node stops.
@@ -64,7 +69,7 @@ impl Recorder {
         let mut machine = MachineMeter::default();
         let first = machine.read(&metrics.data_dir, Duration::ZERO);
         metrics.sampler.newest.send_modify(|it| it.machine = Some(first));
-        Self { metrics, machine, archive, begun: Instant::now(), is_failing: false }
+        Self { metrics, machine, archive, begun: Instant::now(), is_failing: false, rescued: None }
     }
 
     fn record(mut self, tasks: BTreeMap<TaskId, TaskUse>) -> Self {
@@ -88,6 +93,15 @@ impl Recorder {
             self.save(Archive::save_hour);
         }
         metrics.sampler.history().record(time, samples);
+
+        // A crash would take the hour that explains it.
+        let mut reported = view.alerts.reports.get(&metrics.id).into_iter().flatten();
+        let is_troubled =
+            reported.any(|it| matches!(it.rule, AlertRule::MemoryUsage | AlertRule::KernelLimit));
+        if is_troubled && self.rescued.is_none_or(|it| it.elapsed() >= TROUBLED_PAUSE) {
+            self.rescued = Some(Instant::now());
+            self.save(Archive::close);
+        }
         self
     }
 
