@@ -55,6 +55,28 @@ fn a_new_leader_finishes_the_deletions_of_the_old_one() -> Result<()> {
 }
 
 #[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
+fn a_follower_signs_a_first_token_and_removes_the_service_of_the_last_orphan() -> Result<()> {
+    let node = Node::on_three_machines()?;
+    node.web_image()?;
+    node.run("swarm image tag web:1 app:1")?;
+    node.says("swarm node ls", "one .*Leader")?;
+    node.run("umask 077; swarm namespace create shop; on 1 swarm --data-dir n1 kubeconfig >two")?;
+    let kubectl = "on 1 kubectl --kubeconfig two";
+    node.says(&format!("{kubectl} -n shop create token default"), r"^eyJ[^.]+[.][^.]+[.][^.]+$")?;
+
+    let names = ["a", "b", "c", "d", "e", "f"];
+    node.deploy(&names.map(|it| workload("Deployment", it, "command: [serve, a]", "")).concat())?;
+    for name in names {
+        node.rolled_out(&format!("deployment/{name}"))?;
+        node.run(&format!(
+            "{kubectl} delete deployment {name} --cascade=orphan
+            {kubectl} delete pod -l app={name} --grace-period 1"
+        ))?;
+    }
+    node.has_no_native("service")
+}
+
+#[test(needs(SITE, KUBECTL, KUBERNETES_TOOLS))]
 fn pods_are_evicted_when_their_tolerations_end() -> Result<()> {
     with_node(|node| {
         let tolerating = |seconds: u32| {

@@ -162,6 +162,6 @@ async fn the_first_request_of_a_tenant_can_be_for_a_token_of_its_default_account
     let (root, _) = tenants().await;
     let request = "POST /api/v1/namespaces/shop/serviceaccounts/default/token";
     let (status, text) = root.send(request, &json!({"spec": {}})).await;
-    assert_ne!(status, 404, "{text}");
+    assert_eq!(status, 503, "only the signing fails, because this backend has no key: {text}");
     assert!(root.within("shop").get("/v1/accounts").await.to_string().contains("shop/default"));
 }
