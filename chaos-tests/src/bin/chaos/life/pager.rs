@@ -55,6 +55,8 @@ pub(super) struct Pager {
     heard: Arc<Mutex<Heard>>,
     /// A restored copy of the cluster repeats messages, and so does a clock that jumps.
     pub(super) is_judged: bool,
+    /// The steps that may have broken a promise. From the second on, an alert may belong to an earlier one.
+    pub(super) disturbances: usize,
     _server: JoinSet<()>,
 }
 
@@ -74,14 +76,15 @@ impl Pager {
                 }
             }
         });
-        Ok(Self { heard, is_judged: true, _server: server })
+        Ok(Self { heard, is_judged: true, disturbances: 0, _server: server })
     }
 
     /// The commands that add the channel, with times that fit into a life.
     pub(super) fn set_up() -> String {
         format!(
             "swarm alert settings --group 5s --resolve 5s --messages-per-hour 1000 && \
-             swarm alert rule set node-down --for 5s && swarm alert channel add pager webhook http://{ADDRESS}/"
+             swarm alert rule set node-down --for 5s && swarm alert rule set disk-usage --for 5s && \
+             swarm alert channel add pager webhook http://{ADDRESS}/"
         )
     }
 
@@ -107,17 +110,25 @@ async fn answer(stream: TcpStream, heard: &Mutex<Heard>) -> Result<()> {
 }
 
 impl World {
-    /// Waits for the message about a machine that is silent while the others have a quorum.
-    pub(super) async fn await_message(&mut self, silent: usize) -> Result<()> {
-        let (began, expected) =
-            (Stopwatch::start(), format!("Node {} is down", self.machines[silent].name));
-        while self.pager.is_judged && !self.pager.heard().open.values().any(|it| it.1 == expected) {
-            if began.elapsed() > PATIENCE {
-                return Err(Rule::WrongMessages
-                    .broken(format!("no message says: {expected}"))
-                    .into());
-            }
-            self.pass(RETRY).await?;
+    /// Waits for the message about the only fault of a site, and checks that no other one has come. Backups and
+    /// diverged data are promises of their own.
+    pub(super) async fn await_message(&mut self, victim: usize, rule: &str) -> Result<()> {
+        let (began, node) = (Stopwatch::start(), format!("Node {} ", self.machines[victim].name));
+        while self.pager.is_judged {
+            let (expected, others): (Vec<_>, Vec<_>) = (self.pager.heard().open.values().cloned())
+                .filter(|(own, _)| !own.starts_with("backup-") && own != "data-diverged")
+                .partition(|(own, summary)| own == rule && summary.starts_with(&node));
+            let why = match (expected.len(), others.len()) {
+                (1, more) if more == 0 || self.pager.disturbances > 1 => break,
+                (0, _) if began.elapsed() < PATIENCE => {
+                    self.pass(RETRY).await?;
+                    continue;
+                }
+                _ => {
+                    format!("{node}needs one {rule}, but the messages are {expected:?} {others:?}")
+                }
+            };
+            return Err(Rule::WrongMessages.broken(why).into());
         }
         Ok(())
     }

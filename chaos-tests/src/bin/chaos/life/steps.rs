@@ -25,6 +25,8 @@ impl World {
 
         self.pager.is_judged &=
             !step.action.shifts_clock() && !matches!(step.action, A::Drill | A::RestoreSite);
+        let is_harmless = matches!(step.action, A::Backup | A::Check | A::Snapshot);
+        self.pager.disturbances += usize::from(!is_harmless);
         match step.action {
             A::Heal => return self.heal().await,
             A::RestoreHub => return self.restore_hub().await,
@@ -32,7 +34,7 @@ impl World {
             _ => {}
         }
         let was_calm = self.is_calm;
-        self.is_calm &= matches!(step.action, A::Backup | A::Check | A::Snapshot);
+        self.is_calm &= is_harmless;
         if step.action.is_fault() {
             self.inject(step).await?;
             // Only the link could have shown the restore that the machine of a dead daemon still runs.
@@ -42,8 +44,11 @@ impl World {
             let lasts = !step.overlaps && step.action.has_victim();
             self.pass(if lasts { FAULT_ACTS } else { REST / 2 }).await?;
             let silent = BOXES.into_iter().find(|it| self.is_silent(*it));
-            if let Some(silent) = silent.filter(|_| was_calm && lasts && self.desk().is_some()) {
-                self.await_message(silent).await?;
+            let full = BOXES.into_iter().find(|it| self.faults.contains(&(*it, A::FullDisk)));
+            let due = silent.map(|it| (it, "node-down")).or(full.map(|it| (it, "disk-usage")));
+            if let Some((victim, rule)) = due.filter(|_| was_calm && lasts && self.desk().is_some())
+            {
+                self.await_message(victim, rule).await?;
             }
             // Tasks need no leader. With a failover, a node that is cut off may have to stop them.
             let must_serve = was_calm && step.action == A::CutLink && !self.plan.has(P::Failover);
