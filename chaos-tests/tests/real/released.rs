@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Map, Value, json};
 use swarm_chaos::real::{Cluster, Swarm, wait_until};
+use swarm_model::node::UPGRADED_LABEL;
 use swarm_native::types::Info;
 
 use crate::support::{LONG, SOON};
@@ -107,6 +108,11 @@ async fn opens_whole(archive: &str, addresses: &[&str]) -> Result<()> {
         check(&node.dir, &[own, expect("every node")?])
             .await
             .context(node.dir.display().to_string())?;
+        wait_until("the upgrade is recorded", SOON, async || {
+            let own = lines(&node.dir, &["node", "inspect", "self"]).await.ok()?;
+            own[0]["Description"]["Labels"].get(UPGRADED_LABEL).map(drop)
+        })
+        .await?;
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 use swarm_model::alert::{AlertEdit, AlertProblem};
 use swarm_model::command::Op;
 use swarm_model::encoding::{Format, beyond};
-use swarm_model::node::Node;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
@@ -32,10 +31,10 @@ pub(super) fn keep_storable(view: &View, now: Timestamp, problems: &mut Vec<Aler
 }
 
 /// Whether all members read `format`. Its first use keeps older programs from reading the state, so that waits
-/// while a node may just have been upgraded.
+/// while a node has just been upgraded.
 fn all_keep(view: &View, now: Timestamp, format: Format, is_used: bool) -> bool {
-    let is_settled = |node: &Node| node.unsettled_until().is_none_or(|end| end <= now);
-    view.nodes.values().all(|it| !it.description.predates(format) && (is_used || is_settled(it)))
+    view.nodes.values().all(|it| !it.description.predates(format))
+        && (is_used || view.nodes.unsettled_until(now).is_none())
 }
 
 /// Proposes an edit that only the leader may make, and returns whether it was applied.
@@ -60,21 +59,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_rule_waits_for_the_upgrade_and_holds_up_no_other() {
+    fn a_new_rule_waits_only_for_an_upgrade_and_holds_up_no_other() {
         let (old, new) =
             (swarm_alerts::federation::hub_restored(1), swarm_alerts::cluster::stays_locked(""));
-        for (version, uptime, expect) in
-            [("0.12.0", SETTLED, 1), ("0.13.0", Duration::ZERO, 1), ("0.13.0", SETTLED, 2)]
-        {
+        // Each case has the versions of a node's starts, which are a minute apart.
+        let minute = Duration::from_secs(60);
+        for (versions, uptime, expect) in [
+            (&["0.12.0", "0.12.0"][..], SETTLED, 1),
+            (&["0.12.0", "0.13.0"], Duration::ZERO, 1),
+            (&["0.12.0", "0.13.0"], SETTLED, 2),
+            (&["0.12.0", "0.13.0", "0.13.0"], Duration::ZERO, 1),
+            (&["0.12.0", "0.13.0", "0.13.0"], SETTLED - minute, 2),
+            (&["0.12.0", "0.13.0", "0.12.0"], SETTLED, 1),
+            (&["0.12.0", "0.13.0", "0.12.0", "0.13.0"], SETTLED - minute, 1),
+            (&["0.13.0", "0.13.0"], Duration::ZERO, 2),
+        ] {
             let mut node = sample::node(NodeId::from_raw(1), Role::Worker);
-            node.description.version = version.to_owned();
-            (node.status.incarnation, node.status.reachability) =
-                (Incarnation::of_boot(2, 0), Reachability::Ready);
+            node.description.version = versions[0].to_owned();
+            let mut sent = node.description.clone();
+            for (boot, version) in (2..).zip(&versions[1..]) {
+                sent.version = (*version).to_owned();
+                node.meta.updated_at = node.meta.updated_at.after(minute);
+                node.description = node.description_after(sent.clone(), node.meta.updated_at);
+                (node.status.incarnation, node.status.reachability) =
+                    (Incarnation::of_boot(boot, 0), Reachability::Ready);
+            }
             let (now, mut view) = (node.meta.updated_at.after(uptime), View::default());
             view.nodes.insert(node.id, node.into());
             let mut problems = Vec::from_iter(old.clone().into_iter().chain([new.clone()]));
             keep_storable(&view, now, &mut problems);
-            assert_eq!(problems.len(), expect, "{version} {uptime:?}");
+            assert_eq!(problems.len(), expect, "{versions:?} {uptime:?}");
         }
     }
 }

@@ -97,7 +97,7 @@ pub async fn serve(
 }
 
 /// Records the agent's description of its node. Returns whether the session may continue.
-async fn introduce(core: &Core, node: NodeId, hello: Hello) -> bool {
+async fn introduce(core: &Core, node: NodeId, mut hello: Hello) -> bool {
     let view = core.consensus.view();
     let known = view.nodes.get(&node);
     if known.is_some_and(|known| is_superseded(&hello, known)) {
@@ -108,6 +108,7 @@ async fn introduce(core: &Core, node: NodeId, hello: Hello) -> bool {
         core.transport.set_address(node, addr);
     }
     if let Some(known) = known {
+        hello.description = known.description_after(hello.description, core.clock.now());
         if is_known(known, &hello) {
             return true;
         }

@@ -29,6 +29,8 @@ pub const ROOTLESS_LABEL: &str = "swarm.rootless";
 /// The label of a node that has root, but cannot give containers a user namespace. A field cannot say this: an
 /// older leader could not read the node's description during an upgrade.
 pub const HOST_USERS_LABEL: &str = "swarm.host-users";
+/// The engine label with the time at which the version of a node's program last changed. The leader sets it.
+pub const UPGRADED_LABEL: &str = "swarm.upgraded-at";
 
 /// The role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -370,11 +372,29 @@ pub struct Node {
 }
 
 impl Node {
-    /// The time until which the node may still return from a failed upgrade: see [`SETTLED`].
-    pub fn unsettled_until(&self) -> Option<Timestamp> {
-        let is_restarted = self.status.incarnation.boot() > 1;
-        let is_down = self.status.reachability == Reachability::Down;
-        (is_restarted && !is_down).then(|| self.meta.updated_at.after(SETTLED))
+    /// The description to record when the node sends `sent`: with the time of its last change of version.
+    ///
+    /// An older leader records no such time. That is enough, because it has to be upgraded itself before a new
+    /// kind of record is written, and its successor records that.
+    pub fn description_after(&self, mut sent: NodeDescription, now: Timestamp) -> NodeDescription {
+        sent.labels.remove(UPGRADED_LABEL);
+        let upgraded_at = match sent.version == self.description.version {
+            true => self.description.labels.get(UPGRADED_LABEL).cloned(),
+            false => Some(now.to_string()),
+        };
+        sent.labels.extend(upgraded_at.map(|it| (UPGRADED_LABEL.to_owned(), it)));
+        // The node's own labels may leave no room.
+        if sent.validate().is_err() {
+            sent.labels.remove(UPGRADED_LABEL);
+        }
+        sent
+    }
+
+    /// When the version of the node's program last changed, if that is recorded.
+    pub fn upgraded_at(&self) -> Option<Timestamp> {
+        let at = Timestamp::parse_rfc3339(self.description.labels.get(UPGRADED_LABEL)?).ok()?;
+        // The clock may have been ahead then.
+        Some(at.min(self.meta.updated_at))
     }
 
     /// Whether the node's link is metered.

@@ -10,8 +10,9 @@ use std::sync::{Arc, OnceLock};
 use imbl::OrdMap;
 
 use crate::id::NodeId;
-use crate::node::Node;
+use crate::node::{Node, SETTLED};
 use crate::node_index::NodeIndex;
+use crate::units::Timestamp;
 
 type ById = OrdMap<NodeId, Arc<Node>>;
 
@@ -38,6 +39,12 @@ impl Nodes {
     /// Whether `id` is a member with a metered link.
     pub fn is_metered(&self, id: NodeId) -> bool {
         self.get(&id).is_some_and(|node| node.is_metered())
+    }
+
+    /// Until when a member may still return from a failed upgrade, if that is after `now`: see [`SETTLED`].
+    pub fn unsettled_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let last = self.values().filter_map(|node| node.upgraded_at()).max()?;
+        Some(last.after(SETTLED)).filter(|end| *end > now)
     }
 
     /// Whether `id` is a member and a witness.

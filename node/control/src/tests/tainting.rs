@@ -6,7 +6,7 @@ use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::{Incarnation, NodeId, ServiceId};
 use swarm_model::labels::Labelled as _;
-use swarm_model::node::{ROOTLESS_LABEL, SETTLED};
+use swarm_model::node::{NodeDescription, ROOTLESS_LABEL, SETTLED};
 use swarm_model::released_labels::{Field as _, TAINT_PREFIX};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
@@ -223,10 +223,19 @@ fn a_global_job_selects_nodes_by_a_label_without_a_value() {
 fn a_run_is_narrowed_only_when_no_upgrade_can_go_back() {
     let mut cluster = Cluster::new(2);
     let node = cluster.view().nodes[&cluster.nodes[0]].clone();
-    let (id, incarnation) = (node.id, Incarnation::of_boot(2, 0));
-    let (description, addr) = (node.description.clone(), node.status.addr.clone());
-    cluster.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is known");
-    taint(&mut cluster, id, "big:NoSchedule");
+    let restart = |cluster: &mut Cluster, boot, version: &str| {
+        let (id, incarnation) = (node.id, Incarnation::of_boot(boot, 0));
+        let sent = NodeDescription { version: version.to_owned(), ..node.description.clone() };
+        let (description, addr) =
+            (node.description_after(sent, cluster.now), node.status.addr.clone());
+        cluster.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is known");
+    };
+    taint(&mut cluster, node.id, "big:NoSchedule");
+    restart(&mut cluster, 2, &node.description.version);
+    let job = global_job(&mut cluster, "after-a-reboot", template("once"));
+    assert_eq!(outcome(&cluster, job), ("complete", vec![1]));
+
+    restart(&mut cluster, 3, "99.0.0");
     let (began, job) = (cluster.now, global_job(&mut cluster, "job", template("once")));
     assert_eq!(outcome(&cluster, job), ("active", vec![0, 1]));
     cluster.settle();

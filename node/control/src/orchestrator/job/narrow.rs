@@ -41,8 +41,7 @@ pub(super) fn narrow(round: &mut Round<'_, '_>) -> bool {
 
 /// The time before which no run is narrowed: after a failed upgrade, a node would stop at that decision.
 pub(super) fn waits_until(facts: RoundContext<'_>) -> Option<Timestamp> {
-    let unsettled = facts.view.nodes.values().filter_map(|it| it.unsettled_until());
-    unsettled.max().filter(|end| *end > facts.now && can_narrow_runs(facts.view))
+    facts.view.nodes.unsettled_until(facts.now).filter(|_| can_narrow_runs(facts.view))
 }
 
 /// The nodes on which the run can no longer succeed. Only `NoExecute` stops a task that a node already has.
