@@ -85,7 +85,7 @@ fn of_services(fed: &Federation) -> Vec<AlertProblem> {
     for (name, _) in hub.sites() {
         let all = reports.summary(name).filter(|it| !it.held).into_iter().flat_map(|it| &it.fleets);
         // An upgrade has no services. It is unhealthy while a node is down, which the site tells anyway.
-        let all = all.filter(|it| it.running.is_some() && !it.healthy && it.fleet != upgrade);
+        let all = all.filter(|it| it.running.is_some() && it.needs_alert() && it.fleet != upgrade);
         for report in all.filter(|it| it.stage != Stage::Applying) {
             if reports.is_online(name) && hub.selects(&report.fleet, name) {
                 let (count, ..) =

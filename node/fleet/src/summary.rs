@@ -102,7 +102,7 @@ pub struct FleetReport {
     pub running: Option<u64>,
     /// Whether the fleet's services are healthy now.
     pub healthy: bool,
-    /// Whether the only unhealthy services are unchanged ones that failed before the release.
+    /// Whether the only unhealthy services are unchanged ones that failed before the release, or have lost a node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failed_before: bool,
     /// Whether the objects differ from the release.
@@ -143,6 +143,14 @@ pub enum Stage {
 }
 
 impl FleetReport {
+    /// The end of the message if the services only lack tasks on a node that is down.
+    pub const NODE_IS_DOWN: &str = ", which is down";
+
+    /// Whether the hub needs an alert about the fleet's services. A lost node has its own.
+    pub fn needs_alert(&self) -> bool {
+        !self.healthy && !self.message.ends_with(Self::NODE_IS_DOWN)
+    }
+
     /// Whether the release has passed its soak, and a service that it answers for is not healthy now.
     pub fn has_relapsed(&self) -> bool {
         // A site that has not looked at its services yet gives no reason.

@@ -116,6 +116,9 @@ async fn a_lost_node_under_a_fleet_is_one_problem_of_the_hub() -> Result<()> {
     site.cluster.node(1).lose_machine()?;
     let shown = hub.shows("swarm alert ls", "affected: pos_app").await?;
     ensure!(shown.lines().filter(|it| it.contains("berlin")).count() == 1, "{shown}");
+    hub.shows("swarm fleet status pos", "a task of pos_app is on node").await?;
+    let shown = hub.run("swarm alert ls").await?;
+    ensure!(!shown.contains("fleet-unhealthy"), "{shown}");
     Ok(())
 }
 

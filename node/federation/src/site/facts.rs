@@ -64,7 +64,7 @@ pub(super) fn problems(fed: &Federation, view: &View, fleets: &[FleetReport]) ->
             return problem.rule == AlertRule::ReleaseFailed;
         };
         let covering =
-            fleets.iter().filter(|it| !it.healthy || problem.rule == AlertRule::UpdateFailed);
+            fleets.iter().filter(|it| it.needs_alert() || problem.rule == AlertRule::UpdateFailed);
         let mut homes = covering.filter_map(|it| records::home(view, &it.fleet));
         homes.any(|it| it.has(&spec.namespace, &spec.owner))
     };

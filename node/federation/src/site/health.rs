@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_control::progress::{Ending, Expect, Phase, Seen, progress};
+use swarm_fleet::FleetReport;
 use swarm_fleet::agent::{Health, Now, Observation};
 use swarm_model::id::ServiceId;
 use swarm_model::meta::Version;
 use swarm_model::node::{Availability, Reachability};
 use swarm_model::service::Service;
-use swarm_model::task_state::ObservedState;
+use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::update::UpdateKind;
 use swarm_model::view::View;
 
@@ -95,8 +96,25 @@ impl Monitor {
                 health = own;
             }
         }
+        // A release does not answer for a lost node.
+        if health == Health::Healthy
+            && let Some(why) = home.services(view).find_map(|it| lost_task(view, it))
+        {
+            health = Health::AsBefore(why);
+        }
         Observation { health, drifted: self.drift != Drift::None, room }
     }
+}
+
+/// Names a node that is down, if `service` lacks a task that last ran there. Its last report still says *running*.
+fn lost_task(view: &View, service: &Service) -> Option<String> {
+    let wanted = view.tasks_of(service.id).filter(|it| it.desired <= DesiredState::Running);
+    let mut nodes = wanted.filter(|it| it.status.runs()).filter_map(|it| view.nodes.get(&it.node?));
+    let down = nodes.find(|it| it.status.reachability == Reachability::Down)?;
+    let (counts, node) = (swarm_control::counts(view, service), &down.description.hostname);
+    (counts.running < counts.desired && !service.spec.mode.is_job()).then(|| {
+        format!("a task of {} is on node {node}{}", service.spec.name, FleetReport::NODE_IS_DOWN)
+    })
 }
 
 fn gravity(health: &Health) -> u8 {

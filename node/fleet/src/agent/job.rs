@@ -61,7 +61,7 @@ pub enum Fault {
 pub enum Health {
     /// All run as they should.
     Healthy,
-    /// All but unchanged ones that failed before the release, as this message says.
+    /// All but unchanged ones that failed before the release, or that have lost a node, as this message says.
     AsBefore(String),
     /// Not yet, for this reason.
     Pending(String),
