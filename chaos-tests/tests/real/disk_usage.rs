@@ -26,6 +26,8 @@ async fn layers_volumes_and_logs_have_their_sizes_until_they_are_removed() -> Re
         .await?;
     assert_eq!((mib("containers/web.1").await, mib("volumes/d").await), (Some(3), Some(5)));
     ensure!(mib("images/app:1").await > Some(0) && mib("state/log").await > Some(0));
+    let has_inodes = rustix::fs::statvfs(&dir)?.f_files > 0;
+    assert_eq!(run("system df").await?.trim_end().ends_with(" inodes"), has_inodes);
     let docker = Docker::of(&dir, cluster.scratch()).await?;
     let (list, all) = (docker.run("ps -s").await?, docker.run("system df").await?);
     ensure!(list.contains(" 3.1") && list.contains("MB (virtual "), "{list}");

@@ -106,7 +106,13 @@ impl Df {
         }
         let taken = Bytes(usage.groups.iter().map(|group| group.size).sum());
         let (free, capacity) = (Bytes(usage.free), Bytes(usage.capacity));
-        line(&format!("\n{} takes {taken}; its disk has {free} of {capacity} free", usage.data_dir))
+        let DiskUsage { data_dir, inodes, free_inodes, .. } = &usage;
+        let mut text =
+            format!("\n{data_dir} takes {taken}; its disk has {free} of {capacity} free");
+        if *inodes > 0 {
+            text += &format!(", and {free_inodes} of {inodes} inodes");
+        }
+        line(&text)
     }
 }
 

@@ -69,6 +69,8 @@ impl Survey {
             data_dir: self.dir.display().to_string(),
             capacity: disk.as_ref().map_or(0, |it| it.f_blocks.saturating_mul(it.f_frsize)),
             free: disk.as_ref().map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize)),
+            inodes: disk.as_ref().map_or(0, |it| it.f_files),
+            free_inodes: disk.as_ref().map_or(0, |it| it.f_ffree),
             groups: kinds.iter().map(|kind| self.group(*kind)).collect(),
         }
     }

@@ -13,6 +13,12 @@ pub struct DiskUsage {
     pub capacity: u64,
     /// Free space of its file system.
     pub free: u64,
+    /// The number of inodes of its file system; 0 if that has no limit.
+    #[serde(default)]
+    pub inodes: u64,
+    /// The number of free inodes. Each file needs one.
+    #[serde(default)]
+    pub free_inodes: u64,
     /// The space of each kind of data.
     pub groups: Vec<DiskGroup>,
 }
