@@ -47,6 +47,9 @@ pub const TARGETS: &[Target] = &[
         let key = SealingKeyId::from_raw(7);
         vec![frame_of(&UnlockAsk { node: NODE, key, ticket: vec![1; 40].into() })]
     }),
+    Target::new("node.absent", message::<(NodeId, swarm_alerts::Absence)>, || {
+        vec![frame_of(&(NODE, swarm_alerts::Absence::Locked))]
+    }),
     Target::new("node.lock-grant", message::<LockAsk>, || {
         let subnets = vec![UnlockSubnet([10, 0, 0, 2].into(), 24)];
         vec![frame_of(&LockAsk { key: SealingKeyId::from_raw(7), subnets })]

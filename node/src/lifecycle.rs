@@ -40,7 +40,7 @@ use crate::features::Features;
 use crate::keys::{self, KeyRing};
 use crate::members::ReplicaMembers;
 use crate::membership::address::{self, Addresses};
-use crate::membership::certificate;
+use crate::membership::{absence, certificate};
 use crate::node::Node;
 use crate::pid_file::PidFile;
 use crate::recovery::isolation::Isolation;
@@ -192,6 +192,7 @@ async fn serve(
         () = core.standing.dismissed.cancelled() => Ok(Ended::Left(disposal_of(&core))),
         () = core.standing.restart.cancelled() => Err(restart_reason(&all)),
         () = writable_again(dir.to_owned(), 0), if read_only => Err(DaemonError::Restart),
+        () = Box::pin(absence::announce_unwritable(&core)), if read_only => Err(DaemonError::Restart),
         // Clients that know only the usual sockets cannot connect until the node restarts.
         () = writable_again(dir.to_owned(), RESERVE_BYTES), if is_displaced => {
             Err(DaemonError::Restart)

@@ -12,13 +12,12 @@ use swarm_net::transport::{Caller, Handler, MessageStream, Peer};
 use swarm_net::views::Views;
 
 use crate::autolock::{control, grants};
-use crate::core::Core;
 use crate::data::folders;
 use crate::doctor::peer_clocks;
 use crate::features::Features;
 use crate::federation::streams;
 use crate::identity::{signing, tunnel};
-use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
+use crate::membership::{absence, authority, certificate, departure, join, maintenance, sealing};
 use crate::recovery::{incarnation, readmission};
 use crate::remote::{self, logs, top};
 use crate::{dispatch, network, propose, proxy, shipping};
@@ -55,7 +54,7 @@ impl Handler for Router {
             Err(refusal) => return async { Err(refusal) }.boxed(),
         };
         match from {
-            Caller::Anonymous { addr } => stranger(all.core.clone(), addr, method, body),
+            Caller::Anonymous { addr } => stranger(&all, addr, method, body),
             Caller::Node(peer) => member(all, peer, method, body),
         }
     }
@@ -138,8 +137,13 @@ impl Handler for Router {
 
 type Answer = BoxFuture<'static, Result<Bytes, Refusal>>;
 
-fn stranger(core: Arc<Core>, addr: std::net::SocketAddr, method: Method, body: Bytes) -> Answer {
+fn stranger(all: &Features, addr: std::net::SocketAddr, method: Method, body: Bytes) -> Answer {
+    let core = all.core.clone();
     match method {
+        Method::Absent => {
+            let answer = absence::serve(&core, &all.alerts.problem_source, addr, &body);
+            async { Ok(answer) }.boxed()
+        }
         Method::Unlock => grants::serve_unlock(core, addr, body).boxed(),
         Method::Join => join::serve(core, addr, body).boxed(),
         Method::RenewExpired => async move { certificate::serve_expired(&core, &body) }.boxed(),
@@ -202,6 +206,7 @@ fn member(all: Arc<Features>, peer: Peer, method: Method, body: Bytes) -> Answer
         Method::Join
         | Method::RenewExpired
         | Method::Unlock
+        | Method::Absent
         | Method::RaftAppend
         | Method::RaftSnapshot
         | Method::RaftTail

@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::site::Site;
-use swarm_chaos::real::{ClientError, Cluster, Swarm, busybox, processes, spec, wait_until};
+use swarm_chaos::real::{ClientError, Cluster, Disk, Swarm, busybox, processes, spec, wait_until};
+use swarm_model::node::Role;
 use swarm_native::types::{ServiceEntry, Written};
 use tokio::net::TcpListener;
 
@@ -187,7 +188,7 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
 
     let receiver = Receiver::serve(&cluster, TcpListener::bind("127.0.0.1:0").await?)?;
     let alerts = format!(
-        "swarm alert settings --group 1s; swarm alert rule set no-quorum --for 0s
+        "swarm alert settings --group 1s --resolve 1s; swarm alert rule set no-quorum --for 0s
         swarm alert channel add hook webhook {}/hook",
         receiver.url
     );
@@ -214,6 +215,13 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
         run(&["image", "tag", "app:one", "app:two"]).await.ok()?.ok().ok()
     })
     .await?;
+    wait_until("a message tells of the end", SOON, async || {
+        let told = receiver.got("/hook", 200, 1).await.ok()?;
+        let is_end =
+            |body: &str| body.contains("resolved") && body.contains("cannot write to its disk");
+        told.iter().any(|it| is_end(&it.body)).then_some(())
+    })
+    .await?;
     // The boot id is the same, so the node ends the remains of the lost run, and may replace the task.
     wait_until("the container can write files", SOON, async || {
         (run(&write).await.ok()?.ok().ok()? == "written\none").then_some(())
@@ -225,6 +233,42 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
     })
     .await?;
     cluster.node(0).kill()
+}
+
+#[test(needs(ROOT))]
+async fn the_manager_learns_that_a_worker_is_away_because_of_its_disk() -> Result<()> {
+    let mut cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.scratch().join("n1");
+    let disk = Small::mount(&dir, "600m")?;
+    let worker = cluster.join(Role::Worker).await?;
+    cluster.settled().await?;
+    cluster.node(worker).lose_machine()?;
+    disk.remount("ro")?;
+    cluster.node(worker).restart()?;
+    let list = "swarm alert ls | grep 'node-down.*cannot write to its disk'";
+    let manager = cluster.nodes()[0].dir.clone();
+    wait_until("the cause is named", SOON, async || pages::run(&manager, list).await.ok()).await?;
+    cluster.node(worker).lose_machine()
+}
+
+/// Linux 6.12 to 6.14 shut ext4 down after an error, as the request `EXT4_IOC_SHUTDOWN` does in all versions.
+#[test(needs(CONTAINERS, POWER_CUTS))]
+async fn a_volume_on_ext4_that_has_shut_down_is_a_problem() -> Result<()> {
+    let mut cluster = Cluster::start(1, 0).await?;
+    let (dir, place) = (cluster.nodes()[0].dir.clone(), cluster.scratch().join("disk"));
+    let _disk = Disk::ext4(&place, 32)?;
+    let script = format!(
+        "swarm alert settings --group 1s; swarm image import {} app:1
+        swarm volume create -o type=none -o o=bind -o device={1} data
+        swarm service create --name web --update-monitor 100ms --mount src=data,dst=/data app:1 /bin/app
+        perl -e 'open(my $dir, \"<\", shift); my $flags = pack(\"L\", 0); ioctl($dir, 0x8004587D, $flags) or die' {1}",
+        busybox(cluster.scratch(), "one", "exec sleep 86400")?.display(),
+        place.display()
+    );
+    pages::run(&dir, &script).await?;
+    let list = format!("swarm alert ls --no-trunc | grep 'cannot write to {}'", place.display());
+    wait_until("the disk is listed", SOON, async || pages::run(&dir, &list).await.ok()).await?;
+    cluster.node(0).lose_machine()
 }
 
 fn free_mib(dir: &Path) -> Result<u64> {

@@ -1,12 +1,19 @@
 //! What real nodes find on their machines. `node/alerts/tests` has the messages that follow.
 
-use anyhow::Result;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
 use swarm_chaos::real::{Cluster, wait_until};
+use swarm_gate::autolock::status::FileState;
 use swarm_model::id::ClusterId;
 use swarm_model::node::Role;
 use swarm_model::units::Timestamp;
 use swarm_net::ca::{Root, certificate_pem};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
 
+use crate::alerts::receiver::Receiver;
+use crate::autolock;
 use crate::federation::lab::Lab;
 use crate::pages::run;
 use crate::support::LONG;
@@ -123,6 +130,62 @@ async fn an_only_manager_tells_that_its_daemon_keeps_restarting() -> Result<()> 
     wait_until("the alert fires", LONG, async || run(&dir, list).await.ok()).await.map(drop)
 }
 
+#[test]
+async fn a_lone_daemon_that_always_ends_within_seconds_sends_a_message() -> Result<()> {
+    let mut cluster = Cluster::start(1, 0).await?;
+    let receiver = Receiver::serve(&cluster, TcpListener::bind("127.0.0.1:0").await?)?;
+    // By default, a daemon evaluates the rules every 5 s, and a message waits 30 s for more alerts.
+    let script = format!(
+        "swarm alert rule set restarts --threshold 2
+        swarm alert channel add hook webhook {}/hook",
+        receiver.url
+    );
+    run(&cluster.nodes()[0].dir, &script).await?;
+    for _ in 0..20 {
+        cluster.node(0).kill()?;
+        cluster.node(0).restart()?;
+        if let Ok(told) = timeout(Duration::from_secs(3), receiver.got("/hook", 200, 1)).await
+            && told?.iter().any(|it| it.body.contains("keeps restarting"))
+        {
+            return Ok(());
+        }
+    }
+    bail!("no message has come: {}", cluster.nodes()[0].log_end())
+}
+
+#[test]
+async fn the_manager_learns_that_a_worker_is_locked() -> Result<()> {
+    let cluster = &mut Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let key = autolock::run(cluster, 0, "update --autolock key --attended").await?;
+    let worker = cluster.join(Role::Worker).await?;
+    autolock::all(cluster, FileState::Encrypted, "").await?;
+    autolock::reboot(cluster, worker).await?;
+    let list = "swarm alert ls | grep 'node-down.* is locked'";
+    wait_until("the cause is named", LONG, async || run(&dir, list).await.ok()).await?;
+
+    autolock::swarm(cluster, worker, "unlock", &key).await?.ok()?;
+    cluster.settled().await?;
+    autolock::switch_off(cluster, worker)?;
+    let list = "swarm alert ls | grep 'node-down.* is down'";
+    wait_until("the old cause is gone", LONG, async || run(&dir, list).await.ok()).await.map(drop)
+}
+
+#[test]
+async fn doctor_shows_the_verdict_of_the_list_about_its_own_disk() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = &cluster.nodes()[0].dir;
+    run(dir, "swarm alert settings --group 1s; swarm alert rule set disk-usage --threshold 1")
+        .await?;
+    let list = "swarm alert ls | grep disk-usage";
+    wait_until("the problem is listed", LONG, async || run(dir, list).await.ok()).await?;
+    let rows =
+        "swarm doctor --format '{{.Check}}: {{.Found}}' | grep '^disk room\\|^disk-usage' || true";
+    let shown = run(dir, rows).await?;
+    ensure!(shown.lines().count() == 1 && shown.starts_with("disk room: Node "), "{shown}");
+    Ok(())
+}
+
 #[test(needs(LONG, SITE, KUBECTL))]
 async fn objects_that_lack_something_are_problems_until_they_have_it() -> Result<()> {
     let lab = Lab::start(1, 0).await?;
@@ -204,3 +267,13 @@ kind: Secret
 metadata: {name: tls}
 type: kubernetes.io/tls
 ";
+
+#[test]
+async fn a_node_that_runs_short_of_memory_stores_its_history_before_it_crashes() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = &cluster.nodes()[0].dir;
+    run(dir, "swarm alert settings --group 1s; swarm alert rule set memory-usage --threshold 1")
+        .await?;
+    let stored = dir.join("metrics/recent");
+    wait_until("the history is stored", LONG, async || stored.exists().then_some(())).await
+}

@@ -6,7 +6,8 @@ use std::path::Path;
 use clap::Args;
 use serde_json::json;
 use swarm_gate::remote::finding::{Finding, PeerClock, Verdict};
-use swarm_model::alert::AlertProblem;
+use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget};
+use swarm_model::id::NodeId;
 use swarm_native::types::{ClusterStatus, Info, Risk, RiskKind};
 use swarm_node::config::NodeConfig;
 use swarm_node::doctor::{self, Inputs};
@@ -57,15 +58,8 @@ impl Doctor {
         // A locked node becomes a finding.
         swarm_node::autolock::resume(&global.data_dir()?).ok();
         let mut findings = doctor::examine(&inputs(global, status.as_ref()).await?);
-        let mut risks: Vec<_> =
-            status.iter().flat_map(|status| &status.risks).map(of_risk).collect();
-        // The cluster also reports the firewall of this machine.
-        risks.retain(|risk| risk.fix.is_empty() || findings.iter().all(|own| own.fix != risk.fix));
-        findings.extend(risks);
-        for entry in status.iter().flat_map(further_problems) {
-            if findings.iter().all(|own| own.found != entry.problem.cause) {
-                findings.push(of_problem(&entry.problem));
-            }
+        if let Some(status) = &status {
+            add_cluster(&mut findings, status);
         }
         if needs_sudo(&global.data_dir()?) {
             advise_sudo(&mut findings);
@@ -103,6 +97,45 @@ fn advise_sudo(findings: &mut Vec<Finding>) {
         found: format!("this user has no node, but {SYSTEM_DATA_DIR} exists"),
         fix: "run `sudo swarm doctor` to check the node of root".to_owned(),
     });
+}
+
+/// Adds the risks and the problems of the cluster to the `findings` about this machine, each once.
+fn add_cluster(findings: &mut Vec<Finding>, status: &ClusterStatus) {
+    let node = status.info.node_id;
+    let is_found = |risk: &Risk| {
+        let problems = status.problems.iter().map(|it| &it.problem);
+        let mut same =
+            problems.filter(|it| !it.cause.is_empty() && risk.message.contains(&it.cause));
+        same.any(|problem| findings.iter().any(|own| is_about(own, problem, node)))
+    };
+    let mut risks = Vec::from_iter(status.risks.iter().filter(|it| !is_found(it)).map(of_risk));
+    // The cluster also reports the firewall of this machine.
+    risks.retain(|risk| risk.fix.is_empty() || findings.iter().all(|own| own.fix != risk.fix));
+    findings.extend(risks);
+    further_problems(status).for_each(|it| add_problem(findings, &it.problem, node));
+}
+
+/// The list of problems overrules a check of the same promise, unless that has found the machine unfit.
+fn add_problem(findings: &mut Vec<Finding>, problem: &AlertProblem, node: NodeId) {
+    match findings.iter_mut().find(|own| is_about(own, problem, node)) {
+        Some(own) if own.verdict == Verdict::Bad || own.found == problem.cause => {}
+        Some(own) => *own = Finding { check: own.check.clone(), ..of_problem(problem) },
+        None => findings.push(of_problem(problem)),
+    }
+}
+
+/// Whether a check of the machine of `node` concerns the same promise as `problem`.
+fn is_about(own: &Finding, problem: &AlertProblem, node: NodeId) -> bool {
+    let is_own = problem.target == AlertTarget::Node(node) && problem.part.is_empty();
+    let snapshot = problem.part.split(' ').next().unwrap_or_default();
+    own.found == problem.cause
+        || match (own.check.as_str(), problem.rule) {
+            ("disk room", AlertRule::DiskUsage)
+            | ("disk sync", AlertRule::DiskFault)
+            | ("certificate", AlertRule::Certificate) => is_own,
+            ("volumes", AlertRule::DataDiverged) => own.fix.contains(&format!("--rm {snapshot} ")),
+            _ => false,
+        }
 }
 
 /// The finding for a broken promise. It is a warning, because the exit code tells whether this machine is fit.

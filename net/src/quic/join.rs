@@ -145,10 +145,29 @@ pub async fn unlock_call(
     deadline: Duration,
     clock: Arc<dyn Clock>,
 ) -> Result<Bytes, Error> {
+    let trusted = successors_of(authority);
+    Ok(ask_each(addrs, Some(fallback), &trusted, Method::Unlock, body, deadline, clock).await?.body)
+}
+
+/// Sends the notice of an absent node to the manager at `addr`. `authority` is as for [`unlock_call`].
+///
+/// # Errors
+/// The same as for [`join_call`].
+pub async fn absence_call(
+    addr: SocketAddr,
+    authority: &[u8],
+    body: Bytes,
+    deadline: Duration,
+    clock: Arc<dyn Clock>,
+) -> Result<(), Error> {
+    let trusted = successors_of(authority);
+    ask_each(&[addr], None, &trusted, Method::Absent, body, deadline, clock).await.map(drop)
+}
+
+fn successors_of(authority: &[u8]) -> Trusted {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates([CertificateDer::from(authority)]);
-    let trusted = Trusted::Successors(Arc::new(roots));
-    Ok(ask_each(addrs, Some(fallback), &trusted, Method::Unlock, body, deadline, clock).await?.body)
+    Trusted::Successors(Arc::new(roots))
 }
 
 /// Calls the manager `to`, and no other node, at each of its known addresses.

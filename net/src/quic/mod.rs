@@ -73,7 +73,9 @@ pub use contacts::{Contact, Contacts, Reach};
 pub(crate) use framed::{FrameReader, FrameWriter};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use hello::{Hello, read_closing_message};
-pub use join::{Answered, Fallback, identify, join_anywhere, join_call, probe_call, unlock_call};
+pub use join::{
+    Answered, Fallback, absence_call, identify, join_anywhere, join_call, probe_call, unlock_call,
+};
 
 /// Configuration of a mesh.
 pub struct MeshConfig {

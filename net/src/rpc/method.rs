@@ -140,6 +140,8 @@ methods! {
     RenewExpired = 2, Join Unary Anonymous;
     /// A locked node presents its ticket, and gets the managers' half of its key.
     Unlock = 130, Join Unary Anonymous;
+    /// A node that is locked, or cannot write, tells a manager why it does not take part.
+    Absent = 133, Join Unary Anonymous;
     /// The keys with which the caller locks its own key.
     LockGrant = 131, Rpc Unary AnyRole;
     /// Asks whether the callee's TPM can keep a key.
@@ -297,10 +299,13 @@ mod tests {
     }
 
     #[test]
-    fn only_requests_for_certificates_need_none_and_they_have_their_own_lane() {
+    fn only_nodes_without_a_mesh_need_no_certificate_and_they_have_their_own_lane() {
         for method in Method::ALL {
             let rule = method.rule();
-            let wants_one = matches!(method, Method::Join | Method::RenewExpired | Method::Unlock);
+            let wants_one = matches!(
+                method,
+                Method::Join | Method::RenewExpired | Method::Unlock | Method::Absent
+            );
             assert_eq!(rule.callers == Callers::Anonymous, wants_one, "{method:?}");
             assert_eq!(rule.lane == Lane::Join, wants_one, "{method:?}");
         }

@@ -13,6 +13,9 @@ use swarm_model::view::View;
 use crate::advice::Verb;
 use crate::problem::{self, qualified};
 
+/// The start of the error of a backup whose dump has failed.
+pub const DUMP_FAILED: &str = "the command of --backup-pre failed";
+
 /// What has happened and what helps, for each lost directory that `task` of `service` waits for.
 pub fn losses(view: &View, service: &Service, task: &Task) -> Vec<(String, String)> {
     let all = lost_data::of_task(view, service, task).into_iter().map(|loss| {

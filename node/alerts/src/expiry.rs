@@ -21,6 +21,12 @@ pub(crate) fn is_due(table: &Alerts, (start, end): (Timestamp, Timestamp), now: 
     end.since(start) > notice * 2 && end.since(now).max(now.since(end)) <= notice
 }
 
+/// The state and the validity of a credential that is due, as predicates.
+pub(crate) fn words(end: Timestamp, now: Timestamp) -> (&'static str, String) {
+    let (state, verb) = if end <= now { ("has expired", "was") } else { ("expires soon", "is") };
+    (state, format!("{verb} valid until {end}"))
+}
+
 /// One problem for each account.
 pub(crate) fn of_tokens(view: &View, now: Timestamp) -> impl Iterator<Item = AlertProblem> {
     let (access, mut due) = (&view.access, BTreeMap::new());
@@ -42,10 +48,10 @@ pub(crate) fn of_tokens(view: &View, now: Timestamp) -> impl Iterator<Item = Ale
     due.into_iter().filter_map(move |(account, (token, end))| {
         let namespace = access.accounts().get(&account)?.name.namespace.as_ref();
         let holder = access.subject(Grantee::Account(account));
-        let state = if end <= now { "has expired" } else { "expires soon" };
+        let (state, validity) = words(end, now);
         let texts: [&str; _] = [
             &format!("An access token of {holder} {state}"),
-            &format!("token {} is valid until {end}", token.short()),
+            &format!("token {} {validity}", token.short()),
             "Give its user a new token, and remove this one.",
         ];
         let advice = Advice { namespace, ..Verb::Tokens.alone() };

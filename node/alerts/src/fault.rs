@@ -32,8 +32,15 @@ pub enum Fault {
         /// This node's port.
         port: u16,
     },
-    /// No node holds this floating address.
-    Unheld(String),
+    /// No node holds a floating address.
+    Unheld {
+        /// The address.
+        address: String,
+        /// What keeps the nodes from it.
+        why: String,
+        /// Whether another device uses it.
+        is_taken: bool,
+    },
     /// This manager cannot use the identity provider.
     Provider {
         /// Its URL.

@@ -2,6 +2,7 @@
 //!
 //! Time is an argument. `node/src/alerts` runs this code and delivers the messages; see docs/design/alerts.md.
 
+mod absence;
 mod advice;
 pub mod cluster;
 mod crowding;
@@ -27,6 +28,7 @@ mod starts;
 mod survey;
 mod text;
 
+pub use absence::{Absence, Absences};
 pub use advice::{Advice, Verb};
 pub use engine::Engine;
 pub use entry::{AlertEntry, AlertState, entries};

@@ -26,6 +26,8 @@ const OVERDUE: u32 = 75;
 const LOSS_SHOWN: Duration = Duration::from_secs(600);
 /// The number of secrets of one namespace in a report. A tenant must not crowd out the others.
 const SECRETS_MAX: usize = 4;
+/// The rules that the leader evaluates for the whole cluster. Its own name would mislead.
+const OF_LEADER: [AlertRule; 2] = [AlertRule::SecretExpiring, AlertRule::AddressUnheld];
 /// What helps with a read-only disk.
 pub(crate) const REPAIR: &str =
     "Look for disk errors in the kernel's log, check the file system, and mount it for writing.";
@@ -153,7 +155,7 @@ impl Report<'_> {
         advice: Advice<'_>,
     ) {
         let (summary, cause) = match rule.is_merged() {
-            true if rule == AlertRule::SecretExpiring => (what.to_owned(), cause.to_owned()),
+            true if OF_LEADER.contains(&rule) => (what.to_owned(), cause.to_owned()),
             true => (what.to_owned(), format!("on {}: {cause}", self.name)),
             false => (format!("Node {} {what}", self.name), cause.to_owned()),
         };
@@ -179,7 +181,7 @@ impl Report<'_> {
             self.add(usage, [&format!("is running out of disk space{place}"), &cause, step], df);
         }
         if let Some(cause) = self.usage(usage, disk.inodes, &"the inodes") {
-            let step = "Delete files on that disk: their number counts, not their size.";
+            let step = "Delete files on that disk: their number counts, not their size. `du --inodes` finds them.";
             self.add(usage, [&format!("is running out of inodes{place}"), &cause, step], df);
         }
         let hours = self.threshold(AlertRule::DiskFilling);
@@ -228,21 +230,30 @@ impl Report<'_> {
                 ];
                 self.add((AlertRule::PathBlocked, ""), texts, Verb::NetworkStatus.alone());
             }
-            Fault::Unheld(address) => {
-                let texts: [&str; _] = [
-                    &format!("No node holds the floating address {address}"),
-                    "none of the nodes that are up can take it",
-                    "Free the address, or bring up a node in its subnet.",
-                ];
+            Fault::Unheld { address, why, is_taken } => {
+                let step = match is_taken {
+                    true => {
+                        "Give that device another address, and keep this one out of the DHCP range."
+                    }
+                    false => "Bring up an active node in its subnet, or remove the cause.",
+                };
+                let texts: [&str; _] =
+                    [&format!("No node holds the floating address {address}"), why, step];
                 self.add((AlertRule::AddressUnheld, ""), texts, Verb::Addresses.alone());
             }
             Fault::Provider { issuer, why } => {
                 let texts: [&str; _] = [
                     &format!("Logins through {issuer} fail"),
                     why,
-                    "Check the identity provider, the way to it, and the cluster's --oidc settings.",
+                    "Repeat the request on that node. Repair the provider or the way to it, or correct the \
+                     cluster's --oidc settings. The node's socket needs no login.",
                 ];
                 self.add((AlertRule::ProviderFailing, ""), texts, Verb::Status.alone());
+                let url = issuer.trim_end_matches('/').replace('\'', "%27");
+                for it in self.found.iter_mut().filter(|it| it.rule == AlertRule::ProviderFailing) {
+                    it.command =
+                        one_line(&format!("curl '{url}/.well-known/openid-configuration'"));
+                }
             }
         }
     }
@@ -289,15 +300,16 @@ impl Report<'_> {
         {
             let texts: [&str; _] = [
                 "has not renewed its certificate",
-                &format!("the certificate expires at {expires}"),
+                &format!("the certificate {}", expiry::words(expires, now).1),
                 "Check the clock and the log of that node.",
             ];
             self.add((AlertRule::Certificate, ""), texts, doctor);
         }
         if let Some((_, end)) = facts.kubeconfig.filter(|it| expiry::is_due(self.table, *it, now)) {
+            let (state, validity) = expiry::words(end, now);
             let texts: [&str; _] = [
-                "has a kubeconfig that expires",
-                &format!("its key is valid until {end}"),
+                &format!("has a kubeconfig that {state}"),
+                &format!("its key {validity}"),
                 "On that node, extend it with `swarm kubeconfig --ttl 365d`.",
             ];
             self.add((AlertRule::Certificate, "kubeconfig"), texts, Verb::Tokens.alone());
@@ -337,10 +349,10 @@ impl Report<'_> {
                 continue;
             }
             let name = problem::qualified(namespace, secret);
-            let state = if *end <= now { "has expired" } else { "expires soon" };
+            let (state, validity) = expiry::words(*end, now);
             let texts: [&str; _] = [
                 &format!("The certificate in secret {name} {state}"),
-                &format!("it is valid until {end}"),
+                &format!("it {validity}"),
                 "Renew the certificate, or check the program that renews it.",
             ];
             self.add(

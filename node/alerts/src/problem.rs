@@ -84,7 +84,14 @@ pub(crate) fn of_plan(
     };
     let last = good_at
         .map_or("there is none yet".to_owned(), |it| format!("the last good one is of {it}"));
-    let (cause, step) = (error.unwrap_or(&last), "Check the target and the node, then try again.");
+    let cause = error.unwrap_or(&last);
+    let step = match cause.contains(crate::data::DUMP_FAILED) {
+        true => {
+            "Try the command of --backup-pre in the task with `swarm exec`. Correct it or what it needs, then \
+             back up again."
+        }
+        false => "Check the target and the node, then try again.",
+    };
     let volume =
         view.objects.get(&id).map(|it| ("volume", it.spec.name().to_string(), it.spec.namespace()));
     let folder = plan.policy.folder().map(|it| ("folder", it.to_string(), &it.namespace));

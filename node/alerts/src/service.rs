@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_control::availability::stalled_by;
+use swarm_control::taints::admits;
 use swarm_control::why_stranded;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, HOUR};
 use swarm_model::anchor::{Anchor, anchor};
@@ -194,6 +195,10 @@ impl<'a> Examination<'a> {
             (None, _) if QUOTAS.iter().any(|it| task.status.error.contains(it)) => {
                 ("Use less in its namespace, or raise the quota.", Verb::ServiceTasks)
             }
+            (None, None) if self.waits_to_leave_out(task) => (
+                "Wait. Ten minutes after the last upgrade of a node, the run leaves this one out.",
+                Verb::ServiceRuns,
+            ),
             (None, None) => FIND_NODE,
             (None, Some(_)) if ended_at(task).is_some() || task.status.pid.is_some() => READ_LOGS,
             (None, Some(_)) => {
@@ -219,6 +224,13 @@ impl<'a> Examination<'a> {
             found.next_step = problem::one_line(&format!("To go on, {remedy}."));
         }
         Some(found)
+    }
+
+    /// Whether only a recent upgrade keeps the node of `task` in the run of a global job.
+    fn waits_to_leave_out(&self, task: &Task) -> bool {
+        let Slot::JobNode { node, .. } = task.slot else { return false };
+        self.view.nodes.unsettled_until(self.now).is_some()
+            && self.view.nodes.get(&node).is_some_and(|it| !admits(self.view, self.service, it))
     }
 
     fn failed_update(&self) -> Option<AlertProblem> {

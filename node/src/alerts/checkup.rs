@@ -213,12 +213,31 @@ async fn unheld_address(worker: &Arc<Worker>, view: &View) -> Option<Fault> {
     let ask =
         |id| timeout(PATIENCE, Box::pin(remote::checkup::ask(worker, id, Question::Addresses)));
     let ids = Vec::from_iter(asked.map(|it| it.id));
-    let mut unheld = Vec::from_iter(view.floating().iter().flat_map(|it| it.addresses()));
-    for answer in join_all(ids.into_iter().map(ask)).await {
-        let standings = answer.ok()?.ok()?.addresses;
-        unheld.retain(|it| !matches!(standings.get(it), Some(Standing::Held(_))));
+    let mut answers = Vec::new();
+    for (id, answer) in ids.iter().zip(join_all(ids.iter().copied().map(ask)).await) {
+        answers.push((answer.ok()?.ok()?.addresses, *id));
     }
-    unheld.first().map(|it| Fault::Unheld(it.to_string()))
+    view.floating().iter().flat_map(|it| it.addresses()).find_map(|address| {
+        let standings = answers.iter().filter_map(|(all, id)| Some((all.get(&address)?, *id)));
+        let telling = standings.min().map(|(it, id)| (it, NodeNames::of(view).get(id).to_string()));
+        unheld(address.to_string(), telling)
+    })
+}
+
+/// The fault of `address`, from the most telling standing and the name of its node.
+fn unheld(address: String, telling: Option<(&Standing, String)>) -> Option<Fault> {
+    let (why, is_taken) = match telling {
+        Some((Standing::Held(_), _)) => return None,
+        Some((Standing::InUse(user), node)) => {
+            (format!("node {node} finds it in use by {user}"), true)
+        }
+        Some((Standing::Unable(why), node)) => (format!("node {node}: {why}"), false),
+        Some((Standing::Standby, node)) => (format!("node {node} has not taken it yet"), false),
+        Some((Standing::Outside, _)) | None => {
+            ("no node that is up is in its subnet".to_owned(), false)
+        }
+    };
+    Some(Fault::Unheld { address, why, is_taken })
 }
 
 #[cfg(test)]
@@ -237,6 +256,15 @@ mod tests {
             missing_devices(&offered, vec![user("a"), user("b")]),
             [(Namespace::default(), "b".to_owned(), Obstacle::MissingPath("/dev/gone".into()))]
         );
+    }
+
+    #[test]
+    fn an_address_without_a_holder_has_its_cause() {
+        let fault = |standing| unheld("10.0.0.9".into(), Some((&standing, "box".into())));
+        assert_eq!(fault(Standing::Held("eth0".into())), None);
+        let (address, why) = ("10.0.0.9".into(), "node box finds it in use by a printer".into());
+        let taken = Fault::Unheld { address, why, is_taken: true };
+        assert_eq!(fault(Standing::InUse("a printer".into())), Some(taken));
     }
 
     #[test]

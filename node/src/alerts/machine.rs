@@ -128,7 +128,8 @@ impl Machine {
 
 /// What needs a new report if it changes. Most causes differ with each measurement.
 fn essence(problem: &AlertProblem) -> [&str; 3] {
-    let is_steady = [AlertRule::NetworkFault, AlertRule::PathBlocked].contains(&problem.rule);
+    let is_steady = [AlertRule::NetworkFault, AlertRule::PathBlocked, AlertRule::AddressUnheld]
+        .contains(&problem.rule);
     [&problem.summary, &problem.part, if is_steady { &problem.cause } else { "" }]
 }
 

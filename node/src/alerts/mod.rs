@@ -30,11 +30,11 @@ pub(crate) async fn run(alerts: Arc<Alerts>) {
         return;
     }
     let work = async {
-        starts::count(&alerts).await;
+        let restarts = starts::count(&alerts).await;
         let notice = &tokio::sync::watch::Sender::new(quorum::load(&alerts).await);
         tokio::join!(
             quorum::keep(&alerts, notice),
-            watch::run(&alerts, notice),
+            watch::run(&alerts, notice, restarts),
             trial::run(&alerts),
             courier::run(&alerts, notice)
         )

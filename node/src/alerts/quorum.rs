@@ -1,11 +1,13 @@
 //! The alert about a lost quorum. It cannot be replicated, so its sender keeps it in a file.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarm_alerts::Policy;
+use swarm_file::memory::memory_dir;
 use swarm_gate::alerts::quorum::{SILENCE, problem};
 use swarm_model::alert::{Alert, AlertMessage, AlertRule, Alerts};
 use swarm_model::id::ObjectId;
@@ -68,23 +70,33 @@ impl Notice {
 
 /// The notice of the previous daemon. A damaged file only costs the message about the end.
 pub(super) async fn load(core: &Core) -> Notice {
-    let path = core.data_dir.join(FILE);
-    core.work.run(move || config::load(&path).ok().flatten().unwrap_or_default()).await
+    let dir = core.data_dir.clone();
+    let read = |dir: &Path| config::load(&dir.join(FILE)).ok().flatten();
+    core.work.run(move || read(&memory_dir(&dir)).or_else(|| read(&dir)).unwrap_or_default()).await
 }
 
-/// Keeps the notice on the disk while a channel waits for the end.
+/// Stores the notice in the data directory `dir`, or in memory if its disk is the trouble. Blocks.
+fn store(dir: &Path, notice: &Notice) {
+    let memory = memory_dir(dir);
+    let (own, spare) = (dir.join(FILE), memory.join(FILE));
+    if notice.heard.is_empty() {
+        std::fs::remove_file(own).ok();
+    } else if config::save(&own, notice).is_err() {
+        std::fs::create_dir_all(memory).ok();
+        if let Err(error) = config::save(&spare, notice) {
+            tracing::warn!(%error, "cannot store the alert about the quorum");
+        }
+        return;
+    }
+    std::fs::remove_file(spare).ok();
+}
+
+/// Keeps the notice in a file while a channel waits for the end.
 pub(super) async fn keep(core: &Core, notice: &watch::Sender<Notice>) {
     let mut changes = notice.subscribe();
     while changes.changed().await.is_ok() {
-        let (notice, path) = (changes.borrow_and_update().clone(), core.data_dir.join(FILE));
-        let store = move || {
-            if notice.heard.is_empty() {
-                std::fs::remove_file(path).ok();
-            } else if let Err(error) = config::save(&path, &notice) {
-                tracing::warn!(%error, "cannot store the alert about the quorum");
-            }
-        };
-        core.work.run(store).await;
+        let (notice, dir) = (changes.borrow_and_update().clone(), core.data_dir.clone());
+        core.work.run(move || store(&dir, &notice)).await;
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{StatVfsMountFlags, major, minor};
+use rustix::fs::{FsWord, StatVfsMountFlags, major, minor};
 use swarm_alerts::{Disk, Fault, MachineFacts, Obstacle};
 use swarm_metrics::DiskTrend;
 use swarm_model::anchor::folders;
@@ -46,9 +46,17 @@ fn measure(path: &Path) -> io::Result<Measured> {
         identity: if it.f_files == 0 { it.f_blocks } else { device },
         device,
         mount_point: inside.last().unwrap_or(&path).to_owned(),
-        is_read_only: it.f_flag.contains(StatVfsMountFlags::RDONLY),
+        is_read_only: it.f_flag.contains(StatVfsMountFlags::RDONLY) || is_shut_down(&path),
         disk: Disk { bytes, inodes: (it.f_files, it.f_ffree), ..Disk::default() },
     })
+}
+
+/// Whether ext4 has shut down, as it does after an error in Linux 6.12 to 6.14. No flag or option shows that, but
+/// reading an extended attribute fails. A trial write would wear the disk.
+fn is_shut_down(path: &Path) -> bool {
+    const EXT4_MAGIC: FsWord = 0xef53;
+    rustix::fs::statfs(path).is_ok_and(|it| it.f_type == EXT4_MAGIC)
+        && rustix::fs::getxattr(path, "user.swarm", &mut [0_u8; 1]) == Err(rustix::io::Errno::IO)
 }
 
 /// Whether ext4 refuses writes to `device` after an error. Since Linux 6.15, only an option in `mounts` says so.

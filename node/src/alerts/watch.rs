@@ -7,7 +7,7 @@ use futures::future::join_all;
 use swarm_alerts::{Announcements, Engine, Policy, Survey};
 use swarm_gate::alerts::list::{self, Surroundings};
 use swarm_gate::alerts::output;
-use swarm_model::alert::{AlertEdit, AlertProblem};
+use swarm_model::alert::{AlertEdit, AlertProblem, AlertRule};
 use swarm_model::view::View;
 use swarm_net::gossip::StatusKey;
 use tokio::sync::watch;
@@ -22,16 +22,25 @@ use crate::worker::Worker;
 
 /// How long an alert waits for the output of its task.
 const OUTPUT_PATIENCE: Duration = Duration::from_secs(3);
+/// The pause between the first evaluations of a daemon that keeps restarting.
+const HURRIED: Duration = Duration::from_millis(200);
 
-/// Evaluates the rules. `notice` gets the messages about the quorum.
-pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>) {
+/// Evaluates the rules. `notice` gets the messages about the quorum. `restarts` counts those of the last hour.
+pub(super) async fn run(alerts: &Alerts, notice: &watch::Sender<Notice>, restarts: usize) {
     let (began, mut machine, mut outage) =
         (Instant::now(), Machine::default(), Outage::after(&notice.borrow()));
     let (mut survey, mut surveyed_at) = (Survey::default(), None);
     let (mut engine, mut had_quorum) = (None, false);
     loop {
-        let interval = Policy(&alerts.consensus.view().alerts).interval();
-        swarm_net::tick::sleep(interval).await;
+        let table = alerts.consensus.view().alerts.clone();
+        let (interval, rule) =
+            (Policy(&table).interval(), Policy(&table).rule(AlertRule::Restarts, None));
+        // This daemon may end again before a whole interval has passed, and no other may be there to tell.
+        let hurries = restarts >= rule.threshold as usize && began.elapsed() < interval;
+        swarm_net::tick::sleep(if hurries { HURRIED } else { interval }).await;
+        if hurries && alerts.leadership.borrow().is_none() {
+            continue;
+        }
         let (view, uptime, has_quorum) =
             (alerts.consensus.view(), began.elapsed(), quorum::exists(alerts));
         alerts.problem_source.starts().note(&view, alerts.clock.now());

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all, pending, select_all};
 use rand::seq::IteratorRandom as _;
+use swarm_alerts::Absence;
 use swarm_file::vault::Key;
 use swarm_gate::autolock::hub::{AskHub, HubQuestion};
 use swarm_gate::frontend::Locked;
@@ -26,7 +27,7 @@ use super::local::{self, MISMATCH};
 use super::messages::UnlockAsk;
 use super::unlock_key::UnlockKey;
 use crate::config::{self, ConfigError, NodeConfig};
-use crate::membership::reach;
+use crate::membership::{absence, reach};
 
 /// The pause between attempts is a tenth of the time that the node has been locked, within these limits.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
@@ -80,7 +81,10 @@ impl Lock {
 
     /// Ends when the node is unlocked.
     pub(crate) async fn opened(&self, ask_hub: AskHub) {
-        let mut all = vec![self.opened.cancelled().boxed()];
+        let managers = || self.file.managers.iter().copied().collect();
+        let (notice, authority) = ((self.node, Absence::Locked), self.file.authority.as_slice());
+        let announcing = absence::announce(&self.dir, notice, authority, &managers);
+        let mut all = vec![self.opened.cancelled().boxed(), announcing.boxed()];
         if let Some(slot) = &self.file.by_tpm {
             all.push(
                 self.insist(Some("tpm".to_owned()), Box::new(|| by_tpm(slot.clone()).boxed())),

@@ -1,5 +1,6 @@
 //! How a node joins, maintains its membership, and leaves.
 
+pub(crate) mod absence;
 pub mod address;
 pub(crate) mod authority;
 pub(crate) mod ca_adoption;

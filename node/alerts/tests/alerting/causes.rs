@@ -12,6 +12,7 @@ use swarm_model::command::{Op, StatusReport};
 use swarm_model::container_status::{ContainerPhase, ContainerStatus, WaitReason};
 use swarm_model::edit::Edit;
 use swarm_model::id::{Incarnation, NodeId, ObjectId};
+use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Version;
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Reachability;
@@ -22,7 +23,7 @@ use swarm_model::record::Record;
 use swarm_model::resource::{ResourceKey, ResourceSpec};
 use swarm_model::rollout::RolloutSpec;
 use swarm_model::runtime::NetworkReference;
-use swarm_model::service::ServiceSpec;
+use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::share::Share;
 use swarm_model::task::{Task, TaskStatus};
 
@@ -216,6 +217,54 @@ fn only_a_diverged_snapshot_is_a_problem() {
         let (view, none) = (Arc::new(view), Announcements::default());
         let all = Survey::default().problems(&view, &none, sample::minute(11));
         assert_eq!(Vec::from_iter(all.iter().map(|it| it.rule)), expect);
+    }
+}
+
+#[test]
+fn a_global_job_that_waits_for_the_end_of_an_upgrade_needs_no_further_node() {
+    let mut site = Site::new(1);
+    let node = site.view().nodes[&NODE].clone();
+    let mut sent = node.description.clone();
+    sent.version = env!("CARGO_PKG_VERSION").to_owned();
+    let (description, addr) = (node.description_after(sent, site.now()), node.status.addr.clone());
+    site.apply(Op::DescribeNode {
+        id: NODE,
+        incarnation: node.status.incarnation,
+        description,
+        addr,
+    });
+    let mut spec = node.spec.clone();
+    spec.edit_labels(|all| all.insert("swarm.taint/gpu".to_owned(), "NoSchedule".to_owned()));
+    site.apply(Op::UpdateNode { id: NODE, version: None, spec, drain_deadline: None });
+    let template = service("sweep", 1, "done").task_template;
+    site.create(ServiceSpec::new(
+        "sweep".parse().expect("a name"),
+        ServiceMode::GlobalJob {},
+        template,
+    ));
+    site.run(60);
+    assert!(
+        site.problems.iter().any(|it| it.next_step.starts_with("Wait.")),
+        "{:?}",
+        site.problems
+    );
+}
+
+#[test]
+fn a_failed_dump_is_not_blamed_on_the_target() {
+    for (error, expect) in
+        [(swarm_alerts::data::DUMP_FAILED, "Try the command"), ("it is full", "Check the target")]
+    {
+        let mut view = sample::view(&[(1, 1)]);
+        let mut plan = swarm_model::backup::BackupPlan::clone(&view.backups[&sample::VOLUME]);
+        plan.reports.values_mut().for_each(|it| it.error = error.to_owned());
+        view.backups.insert(sample::VOLUME, plan.into());
+        let all = Survey::default().problems(
+            &Arc::new(view),
+            &Announcements::default(),
+            sample::minute(11),
+        );
+        assert!(all.iter().any(|it| it.next_step.starts_with(expect)), "{all:?}");
     }
 }
 

@@ -329,7 +329,11 @@ fn each_fault_of_a_machine_gives_one_message() {
         (2, broken(share), "share-fault cluster"),
         (1, broken(Fault::Networks(text("no nftables"))), "network-fault n1"),
         (2, broken(Fault::Paths { nodes: vec![], port: 1 }), "path-blocked cluster"),
-        (1, broken(Fault::Unheld(text("10.0.0.9"))), "address-unheld cluster"),
+        (
+            1,
+            broken(Fault::Unheld { address: text("10.0.0.9"), why: text(""), is_taken: true }),
+            "address-unheld cluster",
+        ),
         (
             2,
             broken(Fault::Provider { issuer: text("a"), why: text("") }),
@@ -342,6 +346,35 @@ fn each_fault_of_a_machine_gives_one_message() {
         report(&mut site, &NODES[..nodes], &facts);
         check(&mut site, alert, |it| report(it, &NODES, &none()));
     }
+}
+
+#[test]
+fn a_message_names_its_cause_and_a_step_that_fits() {
+    let (text, mut site) = (str::to_owned, Site::new(1));
+    let faults = vec![
+        Fault::Unheld { address: text("10.0.0.9"), why: text("in use by x"), is_taken: true },
+        Fault::Provider { issuer: text("https://idp/"), why: text("refused") },
+    ];
+    let validity = (sample::minute(0), sample::minute(1));
+    let expired = swarm_alerts::StoredCertificate {
+        namespace: Namespace::default(),
+        secret: text("tls"),
+        validity,
+    };
+    site.skip(HOUR);
+    let facts =
+        MachineFacts { faults, stored_certificates: vec![expired], ..MachineFacts::default() };
+    report(&mut site, &[NODE], &facts);
+    site.run(10);
+    let of = |rule: &str| site.problems.iter().find(|it| it.rule.name() == rule).expect(rule);
+    assert_eq!(of("address-unheld").cause, "in use by x");
+    assert!(of("address-unheld").next_step.starts_with("Give that device another address"));
+    assert_eq!(
+        of("provider-failing").command,
+        "curl 'https://idp/.well-known/openid-configuration'"
+    );
+    assert!(of("secret-expiring").summary.ends_with("has expired"));
+    assert!(of("secret-expiring").cause.starts_with("it was valid until"));
 }
 
 #[test]

@@ -36,6 +36,7 @@ pub fn problems(
         all.extend(cause.as_deref().map(cluster::stays_locked));
     }
     if let Some(source) = around.source {
+        all.iter_mut().for_each(|it| source.absences().explain(view, it, now));
         all.extend(source.problems(&view.alerts));
         all.extend(source.starts().problems(view, now));
     }

@@ -1,10 +1,10 @@
 //! What a view does not show: the problems of sites and fleets, which a crate above this one finds, how long
-//! each problem has lasted, and when the daemons have started.
+//! each problem has lasted, when the daemons have started, and why they are absent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use swarm_alerts::{Policy, Starts};
+use swarm_alerts::{Absences, Policy, Starts};
 use swarm_model::alert::{AlertKey, AlertProblem, Alerts};
 use swarm_model::units::Timestamp;
 
@@ -20,12 +20,18 @@ pub struct ProblemSource {
     /// When this node first found each problem of its last evaluation.
     onsets: Mutex<BTreeMap<AlertKey, Timestamp>>,
     starts: Mutex<Starts>,
+    absences: Mutex<Absences>,
 }
 
 impl ProblemSource {
     /// The starts that this node has seen.
     pub fn starts(&self) -> MutexGuard<'_, Starts> {
         self.starts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Why nodes are absent, as they have told this one.
+    pub fn absences(&self) -> MutexGuard<'_, Absences> {
+        self.absences.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes each evaluation and each list call `find`, until the caller drops it.

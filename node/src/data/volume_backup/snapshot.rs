@@ -57,7 +57,8 @@ pub(super) async fn prepare(worker: &Arc<Worker>, ids: &[ObjectId]) -> Result<()
                 };
                 result.map_err(|why| {
                     format!(
-                        "the command of --backup-pre failed in task {}: {why}",
+                        "{} in task {}: {why}",
+                        swarm_alerts::data::DUMP_FAILED,
                         writer.task.short()
                     )
                 })?;
