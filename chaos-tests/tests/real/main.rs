@@ -33,6 +33,7 @@ mod common_options;
 mod configs;
 mod container_options;
 mod copies;
+mod datagrams;
 mod dependencies;
 mod disk_usage;
 mod docker;

@@ -44,6 +44,7 @@ pub struct Change {
     forwards: Entries<Ipv4Addr, Vec<PublishedPort>>,
     tasks: Entries<TaskId, LocalTask>,
     remote: Entries<Ipv4Addr, NodeId>,
+    stopping: Entries<Ipv4Addr, u64>,
     exposed: Entries<SocketAddrV4, BTreeSet<Protocol>>,
     groups: Entries<Ipv4Addr, BTreeSet<Membership>>,
     /// The tasks that enter or leave entries which otherwise stay the same.
@@ -131,6 +132,7 @@ impl Change {
             networks,
             tasks,
             remote,
+            stopping,
             peers,
             ports,
             forwards,
@@ -179,6 +181,7 @@ impl Change {
             forwards: differing(&old.forwards, forwards),
             tasks: differing(&old.tasks, tasks),
             remote: differing(&old.remote, remote),
+            stopping: differing(&old.stopping, stopping),
             exposed: differing(&old.exposed, exposed),
             groups: differing(&old.groups, groups),
             ..Self::default()
@@ -189,7 +192,7 @@ impl Change {
     /// share no entry with this change. Returns `None` if a service or a port differs in more than its tasks. The
     /// result applies only to a [sorted](Topology::sort) topology.
     pub fn with_sample(mut self, old: &Topology, new: &Topology) -> Option<Self> {
-        let Self { services, ports, forwards, tasks, remote, exposed, groups, .. } =
+        let Self { services, ports, forwards, tasks, remote, stopping, exposed, groups, .. } =
             Self::between(old, new).filter(|it| it.networks.is_empty())?;
         for (network, entries) in services {
             for (key, new) in entries {
@@ -214,6 +217,7 @@ impl Change {
         }
         self.tasks.extend(tasks);
         self.remote.extend(remote);
+        self.stopping.extend(stopping);
         self.exposed.extend(exposed);
         self.groups.extend(groups);
         Some(self)
@@ -309,6 +313,7 @@ impl Change {
             }
         }
         replace(&mut topology.tasks, &self.tasks);
+        replace(&mut topology.stopping, &self.stopping);
         replace(&mut topology.exposed, &self.exposed);
         replace(&mut topology.groups, &self.groups);
     }
@@ -366,6 +371,7 @@ impl Change {
         Topology {
             networks: networks.iter().filter_map(network).into_map(),
             tasks: picked(&of.tasks, &self.tasks),
+            stopping: picked(&of.stopping, &self.stopping),
             ports: ports.map(|at| of.ports[at].clone()).collect(),
             forwards: picked(&of.forwards, &self.forwards),
             ipv6: of.ipv6.clone(),

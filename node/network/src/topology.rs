@@ -27,6 +27,9 @@ pub struct Topology {
     pub tasks: BTreeMap<TaskId, LocalTask>,
     /// The addresses of containers on other nodes.
     pub remote: BTreeMap<Ipv4Addr, NodeId>,
+    /// The addresses of the tasks that have been told to stop, on all nodes. Each has the milliseconds for which
+    /// the task still keeps its UDP clients.
+    pub stopping: BTreeMap<Ipv4Addr, u64>,
     /// Where the other nodes can be reached.
     pub peers: BTreeMap<NodeId, SocketAddr>,
     /// The published ports of this node. Each pair of protocol and port occurs once.

@@ -18,6 +18,7 @@ use swarm_model::object::Declaration as _;
 use swarm_model::ordering::{IntoMap as _, OrderBy as _};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::task_state::DesiredState;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::tenant_network;
 use swarm_model::traffic::POD_NETWORK;
@@ -123,6 +124,9 @@ pub(super) fn part(
     }
     for task in scope.tasks(view).into_iter().filter(|task| !waits(view, task)) {
         let addresses = addresses(view, task).into_map();
+        if let Some(ms) = keeps_flows_ms(task) {
+            topology.stopping.extend(addresses.values().map(|address| (*address, ms)));
+        }
         match task.node {
             _ if addresses.is_empty() => {}
             // A task that runs without a container on a rootless node is reachable only through this node's proxy.
@@ -151,6 +155,16 @@ pub(super) fn part(
         tenants::expose(&mut topology, (view, scope, own), tasks);
     }
     topology
+}
+
+/// How long a task that has been told to stop keeps its UDP clients, which may have sessions there; `None` for
+/// other tasks. The clients have to move before the stop signal, also on a node that learns of the stop late.
+fn keeps_flows_ms(task: &Task) -> Option<u64> {
+    const MARGIN_MS: u64 = 2000;
+    let is_stopping = task.desired >= DesiredState::Shutdown
+        && task.holds_node()
+        && task.template.standalone().is_none();
+    is_stopping.then(|| task.template.drain_delay_ms.saturating_sub(MARGIN_MS))
 }
 
 /// Whether `task` has to wait for its fixed address (`--ip`), because an earlier task of the same standalone

@@ -32,6 +32,17 @@ pub(crate) enum Flows {
     Unanswered,
 }
 
+/// The addresses of a conntrack entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Flow {
+    /// The source of the first packet.
+    pub(crate) client: SocketAddr,
+    /// The destination of the first packet, before NAT.
+    pub(crate) front: SocketAddr,
+    /// The source of the replies, before NAT.
+    pub(crate) server: SocketAddr,
+}
+
 /// The conntrack table of the network namespace in which this value was created.
 #[derive(Debug)]
 pub(crate) struct Connections(Netlink, Family);
@@ -41,13 +52,12 @@ impl Connections {
         Ok(Self(Netlink::firewall()?, family))
     }
 
-    /// Deletes the entries of the given kind for which `is_stale` returns true. `is_stale` is called with the
-    /// source address of the entry's reply direction. The search takes milliseconds even if there are no entries,
-    /// because the kernel has one hash table for all network namespaces.
+    /// Deletes the entries of the given kind for which `is_stale` returns true. The search takes milliseconds
+    /// even if there are no entries, because the kernel has one hash table for all network namespaces.
     pub(crate) fn forget(
         &mut self,
         flows: Flows,
-        is_stale: &dyn Fn(SocketAddr) -> bool,
+        is_stale: &dyn Fn(Flow) -> bool,
     ) -> io::Result<()> {
         let header: [u8; HEADER] = [self.1.number(), 0, 0, 0];
         for connection in self.0.list(Request::new(LIST, 0, &header, &filter(flows)))? {
@@ -85,29 +95,33 @@ fn filter(flows: Flows) -> Attributes {
 }
 
 /// The tuple (addresses, protocol and ports) of a connection's original direction. `None` unless the connection is
-/// of the kind `flows` and the source of its replies is stale.
-fn to_delete(
-    connection: &[u8],
-    flows: Flows,
-    is_stale: impl Fn(SocketAddr) -> bool,
-) -> Option<&[u8]> {
-    const SOURCE: u16 = 1;
-    const IPV6_SOURCE: u16 = 3;
-    const SOURCE_PORT: u16 = 2;
+/// of the kind `flows` and stale.
+fn to_delete(connection: &[u8], flows: Flows, is_stale: impl Fn(Flow) -> bool) -> Option<&[u8]> {
+    const SOURCE: [u16; 3] = [1, 3, 2];
+    const DESTINATION: [u16; 3] = [2, 4, 3];
     const SEEN_REPLY: u8 = 2;
     let attributes = connection.get(HEADER..)?;
     let (original, reply) = (attribute(attributes, ORIGINAL)?, attribute(attributes, REPLY)?);
-    let (addresses, protocol) = (attribute(reply, ADDRESSES)?, attribute(reply, PROTOCOL)?);
-    let from = match attribute(addresses, SOURCE) {
-        Some(ipv4) => IpAddr::from(*ipv4.first_chunk::<4>()?),
-        None => IpAddr::from(*attribute(addresses, IPV6_SOURCE)?.first_chunk::<16>()?),
+    let flow = Flow {
+        client: end(original, SOURCE)?,
+        front: end(original, DESTINATION)?,
+        server: end(reply, SOURCE)?,
     };
-    let port = u16::from_be_bytes(attribute(protocol, SOURCE_PORT)?.try_into().ok()?);
     let is_of_kind = match flows {
-        Flows::Datagrams => attribute(protocol, NUMBER)? == [UDP],
+        Flows::Datagrams => attribute(attribute(reply, PROTOCOL)?, NUMBER)? == [UDP],
         Flows::Unanswered => attribute(attributes, STATUS)?.last()? & SEEN_REPLY == 0,
     };
-    (is_of_kind && is_stale(SocketAddr::new(from, port))).then_some(original)
+    (is_of_kind && is_stale(flow)).then_some(original)
+}
+
+/// One end of a tuple, given by the numbers of its attributes.
+fn end(tuple: &[u8], [ipv4, ipv6, port]: [u16; 3]) -> Option<SocketAddr> {
+    let (addresses, protocol) = (attribute(tuple, ADDRESSES)?, attribute(tuple, PROTOCOL)?);
+    let address = match attribute(addresses, ipv4) {
+        Some(ipv4) => IpAddr::from(*ipv4.first_chunk::<4>()?),
+        None => IpAddr::from(*attribute(addresses, ipv6)?.first_chunk::<16>()?),
+    };
+    Some(SocketAddr::new(address, u16::from_be_bytes(attribute(protocol, port)?.try_into().ok()?)))
 }
 
 #[cfg(test)]
@@ -118,8 +132,15 @@ mod tests {
     fn only_stale_entries_of_the_kind_are_selected() {
         let is_selected = |flows, protocol: u8, status: u32, task: [u8; 4]| {
             let mut all = Attributes::default();
+            let mut original = Attributes::default();
+            original.nest(ADDRESSES, |both| {
+                both.bytes(1, &[10, 0, 0, 9]).bytes(2, &[10, 0, 0, 200]);
+            });
+            original.nest(PROTOCOL, |inner| {
+                inner.bytes(1, &[protocol]).bytes(2, &[0, 99]).bytes(3, &[0, 54]);
+            });
             all.raw(&[0; HEADER]).word(STATUS, status).nest(ORIGINAL, |one| {
-                one.raw(b"itself12");
+                one.raw(original.as_slice());
             });
             all.nest(REPLY, |reply| {
                 reply.nest(ADDRESSES, |both| {
@@ -129,8 +150,9 @@ mod tests {
                     inner.bytes(1, &[protocol]).bytes(2, &[0, 53]);
                 });
             });
-            let is_stale = |task| task == SocketAddr::from(([10, 0, 0, 1], 53));
-            to_delete(all.as_slice(), flows, is_stale) == Some(&b"itself12"[..])
+            let at = |last, port| SocketAddr::from(([10, 0, 0, last], port));
+            let stale = Flow { client: at(9, 99), front: at(200, 54), server: at(1, 53) };
+            to_delete(all.as_slice(), flows, |flow| flow == stale) == Some(original.as_slice())
         };
         assert!(is_selected(Flows::Datagrams, UDP, 10, [10, 0, 0, 1]));
         assert!(!is_selected(Flows::Datagrams, UDP, 10, [10, 0, 0, 2]));

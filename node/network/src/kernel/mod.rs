@@ -28,7 +28,7 @@ mod tun;
 mod verdict;
 mod watch;
 
-pub(crate) use conntrack::{Connections, Flows};
+pub(crate) use conntrack::{Connections, Flow, Flows};
 pub(crate) use discovery::Discovery;
 pub(crate) use docker_forward::{is_ufw_active, set_docker_rules};
 pub(crate) use events::{LinkEvents, Wake, wait};

@@ -9,6 +9,7 @@ use swarm_model::endpoint::Balance;
 use swarm_model::id::{ClusterId, NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 
+use super::departures::Departures;
 use super::rules::{Interfaces, Pools, inside, ipv6};
 use crate::Change;
 use crate::dns::Zone;
@@ -28,7 +29,8 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
     let mut topology = Topology::default();
     let existing = || (1..).zip(tasks).filter(|(_, task)| task.0 < 3);
     let address = |number: u8| Ipv4Addr::new(10, 0, 0, number);
-    for (number, &(node, ..)) in existing() {
+    for (number, &(node, _, is_ready)) in existing() {
+        topology.stopping.extend((!is_ready).then_some((address(number), 0)));
         let addresses = BTreeMap::from([(NETWORK, address(number))]);
         let task =
             LocalTask { addresses, ports: vec![(Protocol::Tcp, 80)], ..LocalTask::default() };
@@ -56,7 +58,8 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
             ports: Vec::new(),
         };
         let targets = service.ready().map(|task| SocketAddrV4::new(task, 80)).collect();
-        let (protocol, published) = (Protocol::Tcp, at.into());
+        let (protocol, published) =
+            (if at == 0 { Protocol::Tcp } else { Protocol::Udp }, at.into());
         let port = PublishedPort {
             protocol,
             published,
@@ -144,6 +147,8 @@ proptest! {
         };
         let mut table = pools.set(&now.avoiding(&silent), own, rules(&now));
         let mut zone = Zone::new(&now.avoiding(&silent));
+        let (mut departures, time) = (Departures::default(), crate::time::now());
+        departures.set(&now.avoiding(&silent), time);
         // After each step, a node falls silent or returns.
         for (edits, node) in steps.into_iter().flat_map(|it| [(it.clone(), 0), (vec![], 1 + it[0].2 % 2)]) {
             let old = tasks.clone();
@@ -172,6 +177,12 @@ proptest! {
             let expected = Pools::default().set(&next.avoiding(&silent), own, rules(&next));
             prop_assert_eq!(in_order(&table), in_order(&expected));
             prop_assert!(expected.chains.iter().all(|chain| table.chains.contains(chain)));
+            let mut whole = Departures::default();
+            whole.set(&next.avoiding(&silent), time);
+            departures.change(parts.each_ref(), time);
+            whole.take_search(time);
+            departures.take_search(time);
+            prop_assert_eq!(&departures, &whole);
             zone.change(parts.each_ref());
             prop_assert_eq!(&zone, &Zone::new(&next.avoiding(&silent)));
         }

@@ -192,7 +192,7 @@ impl HostIpv6 {
                     (true, true) | (false, false) => false,
                 }
             };
-            self.connections.forget(Flows::Datagrams, &is_stale)?;
+            self.connections.forget(Flows::Datagrams, &|flow| is_stale(flow.server))?;
             self.datagrams = now;
         }
         Ok(())

@@ -152,8 +152,8 @@ impl HostPorts {
         let before = &self.datagrams;
         // The bind succeeds only if the address belongs to this host.
         let is_local = |address: Ipv4Addr| UdpSocket::bind((address, 0)).is_ok();
-        self.connections.forget(Flows::Datagrams, &|from| {
-            matches!(from, SocketAddr::V4(from) if is_stale([before, &now], from, behind, is_local))
+        self.connections.forget(Flows::Datagrams, &|flow| {
+            matches!(flow.server, SocketAddr::V4(from) if is_stale([before, &now], from, behind, is_local))
         })?;
         self.datagrams = now;
         Ok(())
@@ -172,7 +172,7 @@ impl HostPorts {
             })
             .collect();
         if !stale.is_empty() {
-            self.connections.forget(Flows::Datagrams, &|from| stale.contains(&from))?;
+            self.connections.forget(Flows::Datagrams, &|flow| stale.contains(&flow.server))?;
         }
         self.floating.clone_from(ports);
         Ok(())

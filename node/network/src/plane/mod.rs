@@ -3,6 +3,7 @@
 
 #[cfg(test)]
 mod change_tests;
+mod departures;
 mod entry;
 mod fatal;
 mod forward;

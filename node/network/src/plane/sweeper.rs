@@ -7,15 +7,16 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use swarm_model::id::NodeId;
 use swarm_model::subnet::Subnet;
 
+use super::departures::Departures;
 use crate::change::new_subnets;
 use crate::ipv6::Prefix;
-use crate::kernel::{Connections, Family, Flows};
+use crate::kernel::{Connections, Family, Flow, Flows};
 use crate::time::{now, pause};
 use crate::topology::Topology;
 
@@ -34,19 +35,24 @@ struct State {
     tasks: Option<BTreeSet<Ipv4Addr>>,
     subnets: Vec<Subnet>,
     prefix: Option<Prefix>,
-    /// Whether the first search is due.
+    /// Whether the first search is due, or the repetition of a failed one.
     is_new: bool,
     /// The tasks that have ended since the last search. Their network may be gone, or their address in use again.
     ended: BTreeSet<Ipv4Addr>,
     /// The addresses of tasks whose nodes have stopped answering. The next search has to cover these addresses.
     silent: BTreeSet<Ipv4Addr>,
+    departures: Departures,
     problem: Option<String>,
 }
 
 impl State {
+    fn is_inside(&self, address: Ipv4Addr) -> bool {
+        self.subnets.iter().any(|subnet| subnet.contains(address))
+    }
+
     fn is_gone(&self, address: Ipv4Addr) -> bool {
         self.tasks.as_ref().is_some_and(|tasks| !tasks.contains(&address))
-            && self.subnets.iter().any(|subnet| subnet.contains(address))
+            && self.is_inside(address)
     }
 
     fn is_due(&self) -> bool {
@@ -78,7 +84,7 @@ impl Sweeper {
             loop {
                 let rest = own.sweep(&mut both).saturating_sub(PAUSE);
                 pause(PAUSE);
-                drop(own.due.wait_timeout_while(own.lock(), rest, |state| !state.is_urgent()));
+                drop(own.wait(State::is_urgent, Some(now() + rest)));
             }
         };
         thread::Builder::new().name("sweeper".to_owned()).spawn(work)?;
@@ -92,19 +98,36 @@ impl Sweeper {
     fn update(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.lock();
         change(&mut state);
-        if state.is_due() {
+        if state.is_due() || state.departures.next_search().is_some() {
             self.due.notify_one();
         }
     }
 
-    /// Replaces the topology. The next search deletes the UDP entries of ended tasks, so that their clients reach
-    /// other tasks. TCP connections to ended tasks are reset by an nftables rule.
+    /// Waits until `is_over` holds, or flows have to leave a stopping task, but not beyond `end`.
+    fn wait(&self, is_over: fn(&State) -> bool, end: Option<Instant>) -> MutexGuard<'_, State> {
+        let mut state = self.lock();
+        while !is_over(&state) {
+            let until = end.into_iter().chain(state.departures.next_search()).min();
+            state = match until.map(|until| until.saturating_duration_since(now())) {
+                Some(Duration::ZERO) => break,
+                Some(left) => {
+                    self.due.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0
+                }
+                None => self.due.wait(state).unwrap_or_else(PoisonError::into_inner),
+            };
+        }
+        state
+    }
+
+    /// Replaces the topology. The next search deletes the UDP entries of ended and stopping tasks, so that their
+    /// clients reach other tasks. TCP connections to ended tasks are reset by an nftables rule.
     pub(super) fn set(&self, topology: &Topology) {
         let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
         self.update(|state| {
             state.is_new |= state.tasks.is_none();
             state.ended.extend(state.tasks.iter().flat_map(|old| old.difference(&tasks)));
             state.tasks = Some(tasks);
+            state.departures.set(topology, now());
             state.subnets = topology.networks.values().map(|network| network.subnet).collect();
             state.prefix = topology.ipv6.as_ref().map(|ipv6| ipv6.prefix);
         });
@@ -113,8 +136,10 @@ impl Sweeper {
     /// Applies a change in one part of the topology.
     pub(super) fn change(&self, [before, after]: [&Topology; 2]) {
         let subnets = new_subnets([before, after]);
+        let parts = [before, after];
         let after: BTreeSet<Ipv4Addr> = after.addresses().collect();
         self.update(|state| {
+            state.departures.change(parts, now());
             if let Some(subnets) = subnets {
                 state.subnets = subnets;
             }
@@ -141,34 +166,37 @@ impl Sweeper {
 
     /// Waits until a search is due, and performs it. Returns the pause before the next one.
     fn sweep(&self, both: &mut [Connections; 2]) -> Duration {
-        let waited = self.due.wait_while(self.lock(), |state| !state.is_due());
-        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.wait(State::is_due, None);
         let (is_new, ended, silent) =
             (take(&mut state.is_new), take(&mut state.ended), take(&mut state.silent));
         let (prefix, began) = (state.prefix, now());
+        let has_stale = state.departures.take_search(began) || is_new || !ended.is_empty();
         drop(state);
         let task = |from: SocketAddr| match from.ip() {
             IpAddr::V4(address) => Some(address),
             IpAddr::V6(address) => prefix?.ipv4(address),
         };
-        let is_silent = |from| task(from).is_some_and(|task| silent.contains(&task));
+        let is_silent = |flow: Flow| task(flow.server).is_some_and(|task| silent.contains(&task));
         let is_gone = |from| {
             task(from).is_some_and(|task| ended.contains(&task) || self.lock().is_gone(task))
         };
+        let moves = |Flow { front, server, .. }| {
+            let state = self.lock();
+            let front = (task(front).filter(|address| state.is_inside(*address)), front.port());
+            task(server).is_some_and(|task| state.departures.moves(task, front, began))
+        };
+        // A task that sends from its published port gets the datagrams of that port's client as replies.
+        let is_stale = |flow: Flow| is_gone(flow.server) || is_gone(flow.client) || moves(flow);
         let mut families = both.iter_mut().take(if prefix.is_some() { 2 } else { 1 });
         let done = families.try_for_each(|connections| {
             if !silent.is_empty() {
                 connections.forget(Flows::Unanswered, &is_silent)?;
             }
-            if is_new || !ended.is_empty() {
-                connections.forget(Flows::Datagrams, &is_gone)
-            } else {
-                Ok(())
-            }
+            if has_stale { connections.forget(Flows::Datagrams, &is_stale) } else { Ok(()) }
         });
         let mut state = self.lock();
         if done.is_err() {
-            state.is_new |= is_new;
+            state.is_new |= has_stale;
             state.ended.extend(ended);
         }
         state.problem = done.err().map(|error| format!("delete stale conntrack entries: {error}"));

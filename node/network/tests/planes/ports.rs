@@ -4,6 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use swarm_model::endpoint::Balance;
 use swarm_model::id::ObjectId;
@@ -12,7 +13,9 @@ use swarm_network::Change;
 use swarm_network::control::{Request, Response};
 use swarm_network::topology::{Network, PublishedPort};
 
-use crate::hosts::{PATIENCE, Plan, eventually, exchange_keys, network, on, program, two_hosts};
+use crate::hosts::{
+    Host, PATIENCE, Plan, eventually, exchange_keys, network, on, program, two_hosts,
+};
 use crate::outsider::Outsider;
 use crate::sockets::{Place, receives};
 
@@ -97,6 +100,65 @@ fn each_way_of_balancing_chooses_its_task() {
         answer => Err(answer),
     });
     asking.kill().and_then(|()| asking.wait()).unwrap();
+}
+
+#[test(needs(SITE))]
+fn a_stopping_task_cannot_draw_its_udp_client_back() {
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let outsider = Outsider::new(&a);
+    let plan = Plan::new();
+    // The published port has the number of the tasks' port, which masquerading would keep.
+    let [before, mut after] = [0, 1].map(|serving| {
+        let mut topology = plan.topology(&a, &b, &[serving]);
+        topology.ports.iter_mut().for_each(|port| port.published = 80);
+        topology
+    });
+    a.set(before.clone());
+    let [old, new] = [0, 1].map(|at| Place::container(&mut a, plan.tasks[at]).socket("0.0.0.0:80"));
+    let client = outsider.socket(5000);
+    client.send_to(b"first", "10.98.0.1:80").unwrap();
+    let from = receives(&old, "first");
+    old.send_to(b"stream", from).unwrap();
+    receives(&client, "stream");
+
+    after.stopping.insert(plan.tasks[0].1, 300);
+    let change = Change::between(&before, &after).unwrap();
+    a.client.ask(&Request::Change(Box::new(change)), PATIENCE).unwrap();
+    client.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+    eventually("the stream ends", || {
+        old.send_to(b"stream", from).unwrap();
+        client.recv(&mut [0; 8]).map_or(Ok(()), |_| Err("it still arrives".to_owned()))
+    });
+    client.send_to(b"second", "10.98.0.1:80").unwrap();
+    receives(&new, "second");
+}
+
+#[test(needs(SITE))]
+fn a_client_leaves_an_ended_task_that_has_sent_first() {
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let outsider = Outsider::new(&a);
+    let mut plan = Plan::new();
+    let topology = |plan: &Plan, a: &Host, serving| {
+        let mut topology = plan.topology(a, &b, &[serving]);
+        topology.ports.iter_mut().for_each(|port| port.published = 80);
+        topology
+    };
+    a.set(topology(&plan, &a, 0));
+    let [old, new] = [0, 1].map(|at| Place::container(&mut a, plan.tasks[at]).socket("0.0.0.0:80"));
+    let client = outsider.socket(5000);
+    old.send_to(b"hello", client.local_addr().unwrap()).unwrap();
+    let server = receives(&client, "hello");
+    assert_eq!(server.port(), 80);
+
+    plan.end(0);
+    a.set(topology(&plan, &a, 1));
+    new.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+    eventually("the other task", || {
+        client.send_to(b"again", server).unwrap();
+        new.recv(&mut [0; 8]).map_err(|error| error.to_string())
+    });
 }
 
 #[test(needs(SITE))]

@@ -42,6 +42,10 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     for address in topology.remote.keys() {
         maps.put("tasks", bytes(*address), Value::None);
     }
+    maps.add("stopping", 4, None);
+    for address in topology.stopping.keys() {
+        maps.put("stopping", bytes(*address), Value::None);
+    }
     let mut chains = balance(topology, interfaces, None, &mut maps);
     let to_host = rule(only(Field::OutputInterface, interfaces.host), [Expression::Masquerade]);
     let mut leaving = vec![hairpin(), to_host];
@@ -149,12 +153,26 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
         .into_iter()
         .chain(replies)
         .chain(untranslated(interfaces))
-        .chain([known])
+        .chain([known, drop_late_replies(interfaces)])
         .chain(topology.node_access.into_iter().flat_map(|it| node_access::passing(it, interfaces)))
         .chain(entered(interfaces));
     let rest = vec![Expression::Reject(Reply::Prohibited)];
     let rules = first.chain(allowed).chain([inward, outward, rest]);
     chain("passing", Hook::Forward, rules.collect())
+}
+
+/// Drops what a stopping task sends from a published port to a client whose flow has been deleted. The packet
+/// would begin a connection to the outside, and the client's datagrams would follow it back to this task.
+fn drop_late_replies(interfaces: Interfaces) -> Vec<Expression> {
+    let is_late = [
+        read(Field::Source, 0),
+        Expression::In { set: "stopping".to_owned(), at: 0 },
+        read(Field::Protocol, 1),
+        read(Field::Bytes { header: Header::Transport, offset: 0, length: 2 }, 2),
+        Expression::In { set: "inward".to_owned(), at: 0 },
+        Expression::Drop,
+    ];
+    rule(only(Field::OutputInterface, interfaces.host), is_late)
 }
 
 /// Accepts a packet if the set `pairs` has the subnets of its source and its destination.
