@@ -190,3 +190,33 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     drop(foreign);
     Ok(())
 }
+
+#[test(needs(PERL))]
+async fn two_services_swap_their_host_ports() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = &cluster.nodes()[0].dir;
+    let one = take_port(22_000).await?.local_addr()?.port();
+    let two = take_port(24_200).await?.local_addr()?.port();
+    let publish = |port| format!("mode=host,published={port},target=80");
+    let run = async |line: String, program: &[&str]| {
+        let words = line.split(' ').chain(program.iter().copied()).collect::<Vec<_>>();
+        Swarm::at(dir, &words).run().await?.ok()
+    };
+    let services = [("a", one, two), ("b", two, one)];
+    for (name, old, _) in services {
+        let create = "service create --runtime process --update-monitor 1s";
+        let create = format!("{create} --publish {} --name {name}", publish(old));
+        run(create, &["--", "/usr/bin/perl", "-e", SERVER, name]).await?;
+    }
+    for (name, old, new) in services {
+        let new = publish(new);
+        run(format!("service update -d --publish-rm {old} --publish-add {new} {name}"), &[])
+            .await?;
+    }
+    for (name, _, new) in services {
+        let expected = format!("{name} {new}");
+        let answers = async || who_answers(new).await.filter(|said| *said == expected);
+        wait_until(&format!("{name} has its new port"), SOON, answers).await?;
+    }
+    Ok(())
+}

@@ -28,11 +28,21 @@ pub(crate) fn listens_unpublished(service: &Service, task: &Task) -> bool {
 
 /// Whether a new task of `service` needs a port of the outdated `task`, and may get it by stopping that task.
 pub(crate) fn needs_port_of(service: &Service, task: &Task) -> bool {
+    may_stop_first(service) && has_port_of(service, task) || listens_unpublished(service, task)
+}
+
+/// Whether `task` has a host port that new tasks of `service` do not need.
+pub(crate) fn gives_up_port(service: &Service, task: &Task) -> bool {
+    let is_kept = |old: &Port| service.template.ports.iter().any(|new| new.host() == old.host());
+    task.template.ports.iter().any(|old| old.is_counted() && !is_kept(old))
+}
+
+/// Whether `task` has a host port that new tasks of `service` need.
+pub(crate) fn has_port_of(service: &Service, task: &Task) -> bool {
     let is_held = |port: &Port| {
         port.is_counted() && task.template.ports.iter().any(|old| old.host() == port.host())
     };
-    may_stop_first(service) && service.template.ports.iter().any(is_held)
-        || listens_unpublished(service, task)
+    service.template.ports.iter().any(is_held)
 }
 
 /// Whether an update of `service` may stop an old task to make room for its successor.

@@ -19,6 +19,7 @@ use crate::anchoring::has_run;
 use crate::budget;
 use crate::draft::Draft;
 use crate::enforcer::{Stance, is_staged};
+use crate::host_ports::{gives_up_port, may_stop_first};
 use crate::orchestrator::handover::{can_stage, stages};
 use crate::orchestrator::{Old, PlacementRequest, PlacementRequests, Seed, Trial};
 use crate::reasons;
@@ -130,6 +131,7 @@ impl<'a> Placer<'a> {
             }
         }
         unplaced.iter().for_each(|(task, need)| self.vacate(task, need));
+        self.swap_ports(&unplaced);
         let (count, now) = (unplaced.len(), self.scheduler.now());
         for (turn, (task, need)) in reasons::in_turn(unplaced).into_iter().enumerate() {
             let held_up = self.held_up(&need, delayed_until(task, now));
@@ -404,6 +406,29 @@ impl<'a> Placer<'a> {
             && !budget::served(facts, service, &ends).is_empty()
         {
             self.draft.give_way_within(facts, service, old, &[]);
+        }
+    }
+
+    /// Stops old tasks first if their updates wait for each other's host ports.
+    fn swap_ports(&mut self, unplaced: &[(&'a Task, PlacementRequest<'a>)]) {
+        let (facts, mut in_cycles) = (self.scheduler.facts(), None);
+        for (task, need) in unplaced {
+            let Some(Old { task: old, stance: Stance::Outdated }) = need.old else { continue };
+            let may_yield = gives_up_port(need.service, old)
+                && may_stop_first(need.service)
+                && need.trial != Trial::Retry
+                && self.held_up(need, delayed_until(task, facts.now)).is_none();
+            if !may_yield {
+                continue;
+            }
+            let (scheduler, draft) = (&mut self.scheduler, &self.draft);
+            let in_cycles =
+                in_cycles.get_or_insert_with(|| scheduler.in_port_cycles(&|task| draft.fate(task)));
+            if in_cycles.contains(&old.id)
+                && self.draft.give_way_within(facts, need.service, old, &[])
+            {
+                self.take_permit(need);
+            }
         }
     }
 

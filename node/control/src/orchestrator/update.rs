@@ -31,6 +31,7 @@ use super::{Round, addresses, handover, retry};
 use crate::anchoring::{forbids_return, has_run};
 use crate::enforcer::Stance;
 use crate::holds;
+use crate::host_ports::gives_up_port;
 
 /// Number of slots that are replaced at the same time if no update policy applies. This is the case for outdated
 /// tasks that remain after an update, and for an update that began under a release of `swarm` without update
@@ -356,6 +357,12 @@ fn assign_permits<'a>(
     let mut wanting: Vec<_> = slots.iter_mut().filter(|slot| waits(slot.plan)).collect();
     if service.spec.has_identity() {
         wanting.reverse();
+    } else {
+        // Services that swap host ports have to visit the nodes in the same order.
+        wanting.order_by_key(|slot| {
+            let old = slot.plan.old.filter(|old| gives_up_port(service, old.task));
+            old.and_then(|old| old.task.node)
+        });
     }
     let needed = free.min(wanting.len());
     let mut spare = addresses::spare(round.facts.view, service, needed);

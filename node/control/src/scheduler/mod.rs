@@ -13,6 +13,7 @@ mod freed_resources;
 mod neighbours;
 mod node_info;
 mod pending_reason;
+mod port_swaps;
 mod preempt;
 mod preferences;
 mod scale_down;

@@ -26,6 +26,7 @@ mod outdated_views;
 mod paced;
 mod placement;
 mod platforms;
+mod port_swaps;
 mod preempting;
 mod preferring;
 mod progressing;
