@@ -3,6 +3,7 @@
 use swarm_model::port::Port;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::Task;
+use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::Order;
 use swarm_model::view::View;
 
@@ -35,6 +36,13 @@ pub(crate) fn needs_port_of(service: &Service, task: &Task) -> bool {
 pub(crate) fn gives_up_port(service: &Service, task: &Task) -> bool {
     let is_kept = |old: &Port| service.template.ports.iter().any(|new| new.host() == old.host());
     task.template.ports.iter().any(|old| old.is_counted() && !is_kept(old))
+}
+
+/// Whether a change of ports comes with a new version. That version may fail, and could not roll back once another
+/// service has the port.
+pub fn changes_ports_and_more(old: &TaskTemplate, new: &TaskTemplate) -> bool {
+    let template = TaskTemplate { ports: old.ports.clone(), ..new.clone() };
+    template != *new && template != *old
 }
 
 /// Whether `task` has a host port that new tasks of `service` need.

@@ -21,7 +21,7 @@ mod enforcer;
 mod explain;
 pub mod forecast;
 pub mod holds;
-mod host_ports;
+pub mod host_ports;
 mod lifecycle;
 mod list_order;
 pub mod node_names;

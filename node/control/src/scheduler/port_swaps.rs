@@ -10,7 +10,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 
 use super::{Fate, Scheduler, Wish, filter};
-use crate::host_ports::{gives_up_port, has_port_of};
+use crate::host_ports::{changes_ports_and_more, gives_up_port, has_port_of};
 use crate::round_context::is_current;
 
 /// The waiting tasks of a service that accept the same nodes: only this one, or all.
@@ -59,7 +59,10 @@ impl<'a> Scheduler<'a> {
                 continue;
             }
             let is_holder = |old: &Task| {
-                old.is_active() && fate(old) == Fate::Open && gives_up_port(service, old)
+                old.is_active()
+                    && fate(old) == Fate::Open
+                    && gives_up_port(service, old)
+                    && !changes_ports_and_more(&old.template, &service.template)
             };
             for task in view.tasks_in(service.id, new.slot).filter(|old| is_holder(old)) {
                 let only = match new.slot {

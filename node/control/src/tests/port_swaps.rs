@@ -141,3 +141,20 @@ fn a_swap_stops_no_task_if_a_new_task_lacks_more_than_its_port() {
         assert_eq!(finish(&mut cluster, &services), [1; 3]);
     }
 }
+
+#[test]
+fn a_swap_with_a_new_version_stops_no_task() {
+    for renewed in [0, 1] {
+        let mut cluster = Cluster::new(1);
+        let services = servers(&mut cluster, &[Some(1); 2]);
+        for (at, number) in [(0, 81), (1, 80)] {
+            cluster.update(services[at], |spec| {
+                spec.task_template.ports = vec![port(number)];
+                spec.task_template.force_update = (at == renewed).into();
+                spec.update.start_timeout_ms = 30_000;
+            });
+        }
+        assert_eq!(finish(&mut cluster, &services), [1, 1]);
+        assert_eq!(state(&cluster, services[renewed]).kind, UpdateKind::Rollback);
+    }
+}

@@ -7,6 +7,7 @@ use std::path::Path;
 use swarm_access::Action;
 use swarm_access::resources::{SERVICES, UPDATE};
 use swarm_control::declare::{Declared, Steps, declare};
+use swarm_control::host_ports::changes_ports_and_more;
 use swarm_fleet::render::COVER;
 use swarm_model::amendment::Amend;
 use swarm_model::anchor::StoreName;
@@ -70,11 +71,13 @@ fn release_ports(api: &Api, view: &View, edits: &mut Vec<Edit>) {
             continue;
         };
         let stored = view.services.get(id);
-        if stored.is_some_and(|it| changes_ports_and_more(&it.spec, spec)) {
+        if stored
+            .is_some_and(|it| changes_ports_and_more(&it.spec.task_template, &spec.task_template))
+        {
             return;
         }
         let held = stored.into_iter().flat_map(|it| &it.spec.task_template.ports);
-        // The tasks of both services would wait for each other's host port.
+        // The scheduler swaps host ports.
         let held = held.filter(|port| port.mode == PublishMode::Ingress);
         let first_taker = held.filter_map(|port| {
             takers.get(&port.host())?.iter().find(|(_, it)| it.excludes(port)).map(|it| it.0)
@@ -93,13 +96,6 @@ fn release_ports(api: &Api, view: &View, edits: &mut Vec<Edit>) {
             edits.insert(at, edit);
         }
     }
-}
-
-/// A new version may fail, and could not roll back once another service has the port.
-fn changes_ports_and_more(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let mut template = new.task_template.clone();
-    template.ports.clone_from(&old.task_template.ports);
-    template != new.task_template && template != old.task_template
 }
 
 /// A service of 0.12 has a folder's files beside those of its image. It may need them, and must not restart.
