@@ -318,6 +318,12 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// The measured round-trip time to `node`, while there is a connection.
     fn round_trip(&self, node: NodeId) -> Option<Duration>;
 
+    /// The role in the certificate of `node`, while there is a connection for consensus or requests. Connections
+    /// may be older than a renewal, so the role is a worker's only if all of them agree.
+    fn certified(&self, _node: NodeId) -> Option<Role> {
+        None
+    }
+
     /// The way to `node`, while there is a connection.
     fn path(&self, node: NodeId) -> Option<Path> {
         self.address(node).map(Path::Direct)

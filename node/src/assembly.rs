@@ -44,7 +44,7 @@ use crate::membership::{maintenance, metered, nearest_peers};
 use crate::node::Node;
 use crate::recovery::loss::{self, Loss};
 use crate::recovery::quarantine::{self, Quarantine};
-use crate::recovery::{divergence, epoch, incarnation, readmission, start_count};
+use crate::recovery::{divergence, epoch, incarnation, readmission, start_count, stray_vote};
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::{self, LeaderProbe};
@@ -149,7 +149,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     let Store { log, vote, meta, snapshots, agent_tasks, fault, converter, .. } = parts.store;
     let consensus = Consensus::start(Options {
         node_id: me,
-        is_witness: parts.identity.role() == Role::Witness,
+        role: parts.identity.role(),
         snapshot_interval: parts.config.snapshot_interval,
         tables: Tables { log, vote, meta, snapshots },
         transport: parts.transport.clone(),
@@ -378,6 +378,7 @@ fn begin_part(all: &Features, peers: Peers, quarantine: Option<Quarantine>) {
     }
     core.tasks.spawn("double", incarnation::watch_for_a_double(core.clone()));
     core.tasks.spawn("divergence", divergence::run(all.recovery.clone()));
+    core.tasks.spawn("stray vote", stray_vote::run(core.clone()));
 }
 
 fn low_bits(drawn: u128) -> u64 {

@@ -134,7 +134,7 @@ fn start(number: u128, root: &Root, dir: &Path) -> Node {
             inline_io: false,
             seed: 1,
             gate: Gate::open_from_the_start(),
-            is_witness: false,
+            role: Role::Manager,
             max_learners: DEFAULT_MAX_LEARNERS,
             sources: Sources::new(Vec::new),
         })

@@ -13,7 +13,7 @@ use swarm_file::blocking::Blocking;
 use swarm_model::event::Event;
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
-use swarm_model::node::NodeLink;
+use swarm_model::node::{NodeLink, Role};
 use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -47,6 +47,7 @@ use crate::table_access::users;
 use crate::table_check::Held;
 use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Tuner;
+use crate::trust::Trust;
 use crate::types::{Id, LogId};
 use crate::write_rounds::WriteRounds;
 use crate::{maintenance, roles};
@@ -74,6 +75,7 @@ pub(crate) struct Inner {
     pub(crate) records: Records,
     archive: Archive,
     guard: Guard,
+    trust: Trust,
     pub(crate) contact: Contact,
     gate: Gate,
     /// Cancelled when everything is written and the tables are no longer in use.
@@ -149,16 +151,11 @@ impl Consensus {
         let tuner = Tuner::new(options.transport.clone());
         let peers = Peers::new(options.transport.clone(), tuner.clone());
         let (burst, halted) = (peers.burst.clone(), peers.halted.clone());
-        let restoring = restore(
-            Id(options.node_id),
-            config,
-            peers,
-            options.tables,
-            &due,
-            work,
-            options.is_witness,
-        );
+        let (trust, is_witness) = (peers.trust.clone(), options.role == Role::Witness);
+        let restoring =
+            restore(Id(options.node_id), config, peers, options.tables, &due, work, is_witness);
         let Restored { raft, published, archive, store_closed } = restoring.await?;
+        trust.follow(raft.server_metrics(), published.views(), options.role);
         let contact = Contact::new();
         let lease = Lease::new(raft.clone(), contact.clone(), tuner.clone());
         let roles = roles::follow(&raft, &options.tasks);
@@ -172,7 +169,8 @@ impl Consensus {
         );
         let pacemaker = Pacemaker {
             roles: roles.clone(),
-            is_witness: options.is_witness,
+            is_witness,
+            trust: trust.clone(),
             raft: raft.clone(),
             tuner: tuner.clone(),
             lease: lease.clone(),
@@ -201,6 +199,7 @@ impl Consensus {
             contact: contact.clone(),
             gate: options.gate.clone(),
             guard: guard.clone(),
+            trust: trust.clone(),
             sources: options.sources,
             work,
             random: Random::new(!options.seed),
@@ -225,6 +224,7 @@ impl Consensus {
             tail_server,
             records: records.clone(),
             guard: guard.clone(),
+            trust: trust.clone(),
             calls: Arc::default(),
         };
         let (id, mesh) = (options.node_id, options.transport.clone());
@@ -232,7 +232,8 @@ impl Consensus {
             writes: WriteRounds::start(raft.clone(), burst),
             forwarded_reads: ReadRounds::of_follower(status.clone(), tuner.clone(), mesh.clone()),
             reads: ReadRounds::of_leader(id, raft.clone(), lease.clone(), tuner.clone(), mesh),
-            is_witness: options.is_witness,
+            is_witness,
+            trust,
             node_id: options.node_id,
             tuner,
             lease,
@@ -365,6 +366,17 @@ impl Consensus {
     /// Waits until this node rejects data from a leader because the data contradicts locally committed records.
     pub async fn contradicted(&self) {
         self.inner.guard.contradicted().await;
+    }
+
+    /// Waits until this node rejects data from a leader because it has voted in a later term.
+    pub async fn refused_older_leader(&self) {
+        self.inner.guard.refused_older_leader().await;
+    }
+
+    /// Whether to believe `node`, which has just answered a call, that it leads. A worker is believed only after a
+    /// long time without a leader.
+    pub fn believes(&self, node: NodeId) -> bool {
+        self.inner.trust.is_proven(node) || self.inner.trust.is_stranded()
     }
 
     /// The whole applied state and its position in the log.

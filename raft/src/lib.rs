@@ -42,6 +42,7 @@ mod table_access;
 mod table_check;
 mod tail;
 mod timing;
+mod trust;
 mod types;
 mod voters;
 mod wire;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use openraft::{Config, SnapshotPolicy};
 use swarm_model::id::NodeId;
+use swarm_model::node::Role;
 use swarm_model::timing::Timing;
 use swarm_model::units::millis;
 use swarm_net::task::TaskGroup;
@@ -31,8 +32,9 @@ const TAIL_PART: u64 = 4;
 pub struct Options {
     /// This node.
     pub node_id: NodeId,
-    /// A witness campaigns last. As the leader, it accepts no proposals and hands over.
-    pub is_witness: bool,
+    /// The role in this node's certificate. A witness campaigns last. As the leader, it accepts no proposals and
+    /// hands over.
+    pub role: Role,
     /// Number of records between two snapshots. This value applies only until the replicated state contains the
     /// cluster's settings. Each snapshot allows older records to be purged, but the log keeps a quarter of this
     /// number.

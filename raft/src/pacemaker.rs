@@ -21,6 +21,7 @@ use crate::lease::Lease;
 use crate::machine::Raft;
 use crate::roles::Roles;
 use crate::timing::{HEARTBEAT, Tuner};
+use crate::trust::Trust;
 use crate::types::Id;
 
 /// A margin for the fact that two nodes' leases expire at slightly different times, because of message and wake-up
@@ -37,6 +38,7 @@ pub(crate) struct Pacemaker {
     pub(crate) tuner: Tuner,
     pub(crate) lease: Lease,
     pub(crate) contact: Contact,
+    pub(crate) trust: Trust,
     pub(crate) gate: Gate,
     pub(crate) random: Random,
     pub(crate) cancel: CancellationToken,
@@ -131,6 +133,9 @@ impl Pacemaker {
         match duty {
             Duty::Rest => Some(due),
             Duty::Lead => {
+                if let Some(ago) = self.lease.silence_or(|| None) {
+                    self.trust.note_leader(ago);
+                }
                 if self.lease.allows_heartbeats() {
                     self.raft.trigger().heartbeat().await.ok()?;
                 }

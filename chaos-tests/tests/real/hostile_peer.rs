@@ -63,6 +63,21 @@ impl Handler for Rude {
     fn datagram(&self, _from: Peer, _payload: Bytes) {}
 }
 
+/// Stops a member, and takes over its certificate and its address.
+async fn take_over(cluster: &mut Cluster, member: usize) -> Result<(Mesh, TaskGroup)> {
+    cluster.node(member).stop().await?;
+    let (node, tasks) = (&cluster.nodes()[member], TaskGroup::new());
+    let mesh = Mesh::bind(MeshConfig {
+        listen: node.addr,
+        identity: Identity::load(&node.dir)?,
+        members: Arc::new(Rude),
+        handler: Arc::new(Rude),
+        tasks: tasks.clone(),
+        clock: Arc::new(SystemClock),
+    })?;
+    Ok((mesh, tasks))
+}
+
 fn garbage(random: &mut StdRng, most: usize) -> Bytes {
     let mut bytes = vec![0; random.next_u32() as usize % most];
     random.fill_bytes(&mut bytes);
@@ -82,18 +97,7 @@ async fn invalid_data_from_a_member_is_refused_and_the_cluster_continues() -> Re
     let rude = (victim + 1) % 3;
     let to = cluster.node(victim).info().await?.node_id;
     let victim_addr = cluster.nodes()[victim].addr;
-    // The test takes over the certificate and the address of this member.
-    cluster.node(rude).stop().await?;
-    let node = &cluster.nodes()[rude];
-    let tasks = TaskGroup::new();
-    let mesh = Mesh::bind(MeshConfig {
-        listen: node.addr,
-        identity: Identity::load(&node.dir)?,
-        members: Arc::new(Rude),
-        handler: Arc::new(Rude),
-        tasks: tasks.clone(),
-        clock: Arc::new(SystemClock),
-    })?;
+    let (mesh, tasks) = take_over(&mut cluster, rude).await?;
     mesh.set_address(to, victim_addr);
     let mut random = StdRng::seed_from_u64(SEED);
     let mut malformed = 0;
@@ -138,4 +142,23 @@ async fn invalid_data_from_a_member_is_refused_and_the_cluster_continues() -> Re
     cluster.node(rude).restart()?;
     cluster.node(rude).serving().await?;
     cluster.settled().await
+}
+
+#[test]
+async fn a_worker_gets_no_vote() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1).await?;
+    let manager = cluster.node(0).info().await?.node_id;
+    let worker = cluster.node(1).info().await?.node_id;
+    let (mesh, tasks) = take_over(&mut cluster, 1).await?;
+    mesh.set_address(manager, cluster.nodes()[0].addr);
+    // A later term, a longer log, and the claim that the leader has asked for this election.
+    let ask = swarm_net::frame::encode(&((99u64, worker, false), Some((98u64, 9999u64)), true));
+    for method in [Method::RaftVote, Method::RaftPreVote] {
+        let answer = mesh.call(manager, method, ask.clone(), PATIENCE).await;
+        let is_refused = matches!(&answer, Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::NotAllowed);
+        ensure!(is_refused, "{method:?}: {answer:?}");
+    }
+    mesh.close().await;
+    tasks.shutdown(PATIENCE).await;
+    Ok(())
 }

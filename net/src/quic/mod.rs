@@ -53,6 +53,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::id::NodeId;
+use swarm_model::node::Role;
 use tokio::sync::watch;
 
 use self::client::Call;
@@ -335,6 +336,14 @@ impl Transport for Mesh {
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.shared.round_trip(node)
+    }
+
+    fn certified(&self, node: NodeId) -> Option<Role> {
+        let Shared { pool, inbound, .. } = &*self.shared;
+        let dialed = [Lane::Raft, Lane::Rpc].map(|lane| pool.known(node, lane)?.live());
+        let connections = dialed.into_iter().chain([inbound.of_raft(node)]).flatten();
+        let certificates = connections.filter_map(|connection| expiry::certificate(&connection));
+        certificates.map(|(_, read)| read.role).max_by_key(|role| *role != Role::Worker)
     }
 
     fn path(&self, node: NodeId) -> Option<Path> {

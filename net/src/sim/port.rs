@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::epoch::Encounter;
 use swarm_model::id::NodeId;
+use swarm_model::node::Role;
 use swarm_model::units::Timestamp;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Duration, Instant, sleep, timeout, timeout_at};
@@ -468,6 +469,13 @@ impl Transport for Port {
             Lane::ALL.into_iter().any(|lane| state.connection((me, node, lane)).is_some());
         drop(state);
         connected.then(|| self.inner.round_trip(node))
+    }
+
+    fn certified(&self, node: NodeId) -> Option<Role> {
+        let (state, me) = (self.inner.fabric.state(), self.inner.me);
+        let routes = [(me, node, Lane::Raft), (me, node, Lane::Rpc), (node, me, Lane::Raft)];
+        routes.into_iter().find_map(|route| state.connection(route))?;
+        state.slots.get(&node).map(|slot| slot.role)
     }
 }
 

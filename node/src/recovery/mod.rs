@@ -14,3 +14,4 @@ pub mod request;
 pub(crate) mod running_node;
 mod stale_incarnation;
 pub mod start_count;
+pub(crate) mod stray_vote;

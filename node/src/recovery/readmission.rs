@@ -181,6 +181,14 @@ fn tell(core: &Core, reason: &str, why: &str) {
 async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeId, Grant) {
     loop {
         match core.transport.call(peer, Method::Readmit, ask.clone(), core.stretch(ATTEMPT)).await {
+            // The grant decides this node's vote, and from which record on it votes again.
+            Ok(_) if !core.consensus.believes(peer) => {
+                tell(
+                    core,
+                    reason,
+                    &format!("node {peer} claims to lead, but is known as a worker"),
+                );
+            }
             Ok(answer) => match frame::decode(&answer) {
                 Ok(grant) => return (peer, grant),
                 Err(error) => tell(core, reason, &error.to_string()),

@@ -29,7 +29,7 @@ pub struct Outline {
     /// Records below this index are committed, as far as this replica knows.
     pub agreed: u64,
     /// The replica's term.
-    term: u64,
+    pub term: u64,
     /// Whether the replica was elected leader in `term`. If so, it has every record that was committed before its
     /// election.
     elected: bool,

@@ -3,6 +3,7 @@
 //!
 //! This module does not retry. openraft retries, after the back-off that is defined here.
 
+mod answer;
 mod call;
 mod pipeline;
 mod snapshot;
@@ -29,9 +30,11 @@ use swarm_net::transport::{CallError, Transport};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::answer::Asked;
 use self::call::unreachable;
 use crate::burst::Burst;
 use crate::timing::Tuner;
+use crate::trust::Trust;
 use crate::types::{AppendRequest, AppendResult, Id, RpcError, Snapshot, Types, Vote};
 use crate::wire::{Append, AppendAnswer, TransferAnswer, TransferAsk, VoteAnswer, VoteAsk};
 
@@ -50,6 +53,7 @@ const VOTE_DEADLINE: Duration = Duration::from_secs(8);
 pub(crate) struct Peers {
     transport: Arc<dyn Transport>,
     pub(crate) tuner: Tuner,
+    pub(crate) trust: Trust,
     pub(crate) burst: Burst,
     /// Ends the streams of records. openraft would wait for their answers, and keep the log open meanwhile.
     pub(crate) halted: CancellationToken,
@@ -57,13 +61,15 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(transport: Arc<dyn Transport>, tuner: Tuner) -> Self {
-        Self { burst: Burst::default(), halted: CancellationToken::new(), transport, tuner }
+        let trust = Trust::new(transport.clone(), tuner.clone());
+        Self { burst: Burst::default(), halted: CancellationToken::new(), transport, tuner, trust }
     }
 
     fn client(&self, to: Id, heartbeats: bool) -> Client {
         Client {
             transport: self.transport.clone(),
             tuner: self.tuner.clone(),
+            trust: self.trust.clone(),
             burst: self.burst.clone(),
             halted: self.halted.clone(),
             to: to.0,
@@ -86,10 +92,11 @@ impl RaftNetworkFactory<Types> for Peers {
 }
 
 /// The connection to one member.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Client {
     transport: Arc<dyn Transport>,
     tuner: Tuner,
+    trust: Trust,
     burst: Burst,
     halted: CancellationToken,
     to: NodeId,
@@ -134,6 +141,8 @@ impl RaftNetworkV2<Types> for Client {
         let (append, sent) = (Append::from(&request), Instant::now());
         let answer: AppendAnswer =
             self.ask(Method::RaftHeartbeat, &append, self.tuner.timing().answer_time()).await?;
+        let checked = Asked::of(&request).check(&answer, &self.trust, self.to);
+        checked.map_err(|error| unreachable(&error))?;
         self.answered = Some(sent);
         // A heartbeat has no records, so no answer may acknowledge any.
         Ok(AppendResult::from(answer).map(|_matched| request.prev_log_id))
@@ -161,16 +170,7 @@ impl RaftNetworkV2<Types> for Client {
             let stream = self.halted.run_until_cancelled(stream).await;
             let stream =
                 stream.unwrap_or(Err(CallError::Closed)).map_err(|error| unreachable(&error))?;
-            let link = self.tuner.allowance(self.to);
-            Ok(pipeline::run(
-                stream,
-                first,
-                requests.boxed(),
-                link,
-                self.to,
-                self.burst.clone(),
-                self.halted.clone(),
-            ))
+            Ok(pipeline::run(stream, first, requests.boxed(), self.clone()))
         })
     }
 
@@ -204,7 +204,11 @@ impl RaftNetworkV2<Types> for Client {
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = snapshot::send(&*self.transport, self.to, vote, snapshot) => {
-                sent.map_err(|error| Unreachable::new(&error).into())
+                let answer = sent.map_err(|error| Unreachable::new(&error))?;
+                if answer.vote != vote && !self.trust.is_proven(self.to) {
+                    return Err(Unreachable::new(&answer::disbelieved()).into());
+                }
+                Ok(answer)
             }
         }
     }

@@ -12,10 +12,11 @@ use swarm_model::id::NodeId;
 use swarm_net::transport::{CallError, MessageReceiver, MessageSender, MessageStream};
 use swarm_net::{allowance, frame};
 use tokio::time::{Instant, sleep, timeout_at};
-use tokio_util::sync::CancellationToken;
 
-use super::unreachable;
+use super::answer::{Asked, disbelieved};
+use super::{Client, unreachable};
 use crate::burst::{Burst, GAP, REST};
+use crate::trust::Trust;
 use crate::types::{AppendRequest, AppendResult, LogId, RpcError};
 use crate::wire::{Append, AppendAnswer};
 
@@ -25,8 +26,8 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 /// What the follower has answered.
 #[derive(Clone, Default)]
 struct Pending {
-    /// The sizes of the requests that are not answered yet, oldest first.
-    sizes: Arc<Mutex<VecDeque<usize>>>,
+    /// The requests that are not answered yet and their sizes, oldest first.
+    sent: Arc<Mutex<VecDeque<(Asked, usize)>>>,
     /// The index of the newest record that the follower has acknowledged.
     matched: Arc<AtomicU64>,
     /// Whether the last request has been sent.
@@ -34,28 +35,26 @@ struct Pending {
 }
 
 impl Pending {
-    fn sizes(&self) -> MutexGuard<'_, VecDeque<usize>> {
-        self.sizes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn sent(&self) -> MutexGuard<'_, VecDeque<(Asked, usize)>> {
+        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Sends `first` and all of `requests`, and returns a stream of the answers. A failure to send or to receive
-/// ends the stream with an error. `link` is the time that the link adds to an exchange.
+/// ends the stream with an error.
 pub(super) fn run(
     stream: MessageStream,
     first: AppendRequest,
     requests: BoxStream<'static, AppendRequest>,
-    link: Duration,
-    to: NodeId,
-    burst: Burst,
-    halted: CancellationToken,
+    client: Client,
 ) -> BoxStream<'static, Result<AppendResult, RpcError>> {
+    let Client { to, tuner, trust, burst, halted, .. } = client;
     let (sender, receiver) = stream.split();
     let pending = Pending::default();
     let requests = Requests { all: requests.fuse(), pending: pending.clone(), to, burst };
     let sending = stream::once(send_all(sender, first, requests));
     let failures = sending.filter_map(|ended| async move { ended.err().map(Err) });
-    let answers = Answers { receiver, pending, link };
+    let answers = Answers { receiver, pending, link: tuner.allowance(to), from: to, trust };
     let answers = stream::unfold(Some(answers), |state| async move {
         let mut answers = state?;
         match answers.next().await {
@@ -86,8 +85,8 @@ async fn send_all(
     let mut next = Some(first);
     while let Some(request) = next {
         let (message, commit) = (frame::encode(&Append::from(&request)), request.leader_commit);
+        requests.pending.sent().push_back((Asked::of(&request), message.len()));
         drop(request);
-        requests.pending.sizes().push_back(message.len());
         sender.send(message).await?;
         next = requests.after(commit).await;
     }
@@ -140,26 +139,30 @@ impl Requests {
 struct Answers {
     receiver: MessageReceiver,
     pending: Pending,
+    /// The time that the link adds to an exchange.
     link: Duration,
+    from: NodeId,
+    trust: Trust,
 }
 
 impl Answers {
     /// The next answer; `None` when all requests are answered and the follower has finished.
     async fn next(&mut self) -> Result<Option<AppendResult>, CallError> {
         loop {
-            let oldest = self.pending.sizes().front().copied();
+            let oldest = self.pending.sent().front().map(|(_, size)| *size);
             let is_idle = oldest.is_none() && !self.pending.is_finished.load(Relaxed);
             let deadline = ANSWER_DEADLINE + self.link + allowance::for_bytes(oldest.unwrap_or(0));
             match tokio::time::timeout(deadline, self.receiver.recv()).await {
                 Ok(Ok(Some(message))) => {
-                    self.pending.sizes().pop_front();
+                    let (asked, _) = self.pending.sent().pop_front().ok_or_else(disbelieved)?;
                     let answer: AppendAnswer = frame::decode(&message)?;
+                    asked.check(&answer, &self.trust, self.from)?;
                     if let AppendAnswer::Matched(Some(at)) = &answer {
                         self.pending.matched.store(at.index, Relaxed);
                     }
                     return Ok(Some(answer.into()));
                 }
-                Ok(Ok(None)) if !self.pending.sizes().is_empty() => {
+                Ok(Ok(None)) if !self.pending.sent().is_empty() => {
                     return Err(CallError::Closed);
                 }
                 Ok(Ok(None)) => return Ok(None),

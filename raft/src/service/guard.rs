@@ -23,18 +23,34 @@ pub(crate) struct Guard {
     views: Views,
     /// Notified of each contradiction.
     doubt: Arc<Notify>,
+    /// Notified of each message from a leader of an earlier term.
+    older: Arc<Notify>,
     /// The index of the last contradiction, so that each contradiction is logged only once.
     found: Arc<AtomicU64>,
 }
 
 impl Guard {
     pub(crate) fn new(records: Records, views: Views) -> Self {
-        Self { records, views, doubt: Arc::default(), found: Arc::default() }
+        Self { records, views, doubt: Arc::default(), older: Arc::default(), found: Arc::default() }
     }
 
     /// Waits until something was rejected.
     pub(crate) async fn contradicted(&self) {
         self.doubt.notified().await;
+    }
+
+    /// Waits until a message of a leader from an earlier term has arrived.
+    pub(crate) async fn refused_older_leader(&self) {
+        self.older.notified().await;
+    }
+
+    /// Reports a leader whose `term` is earlier than this node's. Returns whether it is.
+    pub(crate) fn note_if_older(&self, term: u64) -> bool {
+        let is_older = term < self.records.term();
+        if is_older {
+            self.older.notify_one();
+        }
+        is_older
     }
 
     /// The index below which all records are committed.
@@ -51,7 +67,7 @@ impl Guard {
     /// Whether the records of `request` agree with the locally committed records. Records from a deposed leader
     /// are allowed through, because openraft ignores them and responds with the new term.
     pub(crate) fn allows(&self, from: NodeId, request: &AppendRequest) -> bool {
-        if request.vote.leader_id.term < self.records.term() {
+        if self.note_if_older(request.vote.leader_id.term) {
             return true;
         }
         let sent = request.prev_log_id.into_iter();

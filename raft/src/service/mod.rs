@@ -9,14 +9,13 @@ mod guard;
 mod snapshot;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 use serde::de::DeserializeOwned;
 use swarm_file::blocking::Blocking;
-use swarm_model::node::Role;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream, Peer};
@@ -29,6 +28,7 @@ use crate::lease::Lease;
 use crate::log_summary::Records;
 use crate::machine::Raft;
 use crate::tail::TailServer;
+use crate::trust::Trust;
 use crate::types::AppendRequest;
 use crate::wire::{
     Append, AppendAnswer, Ballot, TransferAnswer, TransferAsk, VoteAnswer, VoteAsk, log_at,
@@ -48,6 +48,7 @@ pub(crate) struct Service {
     pub(crate) tail_server: TailServer,
     pub(crate) records: Records,
     pub(crate) guard: Guard,
+    pub(crate) trust: Trust,
     /// Each call holds a read guard of this lock while openraft works on the call.
     pub(crate) calls: Arc<RwLock<()>>,
 }
@@ -83,10 +84,8 @@ impl Service {
                 "this node's replica is not participating in the consensus group at present";
             return Err(Refusal::new(RefusalCode::Unavailable, message));
         }
-        if matches!(method, Method::RaftHeartbeat | Method::RaftTransferLeader)
-            && !self.can_lead(from)
-        {
-            let message = "a worker does not lead: this node gets its records from managers";
+        if !self.admits(from, method) {
+            let message = "a worker neither leads nor campaigns: this node follows only managers";
             return Err(Refusal::new(RefusalCode::NotAllowed, message));
         }
         match method {
@@ -113,7 +112,7 @@ impl Service {
         if !self.gate.lets_records_in() {
             return;
         }
-        if matches!(method, Method::RaftAppend | Method::RaftSnapshot) && !self.can_lead(from) {
+        if !self.admits(from, method) {
             tracing::warn!(peer = %from.node_id, "a worker claims to be the leader: its records are refused");
             return;
         }
@@ -129,14 +128,15 @@ impl Service {
         }
     }
 
-    /// Whether `from` can be the leader, so that its records are accepted.
-    fn can_lead(&self, from: Peer) -> bool {
-        may_lead(from, || {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let mut voters = metrics.membership_config.membership().voter_ids();
-            voters.any(|voter| voter.0 == from.node_id)
-        })
+    /// Whether `from` may call `method`, as far as its role is concerned.
+    fn admits(&self, from: Peer, method: Method) -> bool {
+        match method {
+            Method::RaftOutline | Method::RaftTail => true,
+            Method::RaftVote | Method::RaftPreVote => {
+                self.trust.is_proven_caller(from) || self.trust.is_stranded()
+            }
+            _ => self.trust.is_proven_caller(from),
+        }
     }
 
     async fn heartbeat(&self, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
@@ -229,18 +229,13 @@ impl Service {
 
     fn note_leader(&self, answer: &AppendAnswer) {
         match answer {
-            AppendAnswer::Matched(_) | AppendAnswer::Conflict(_) => self.contact.hear_leader(),
+            AppendAnswer::Matched(_) | AppendAnswer::Conflict(_) => {
+                self.contact.hear_leader();
+                self.trust.note_leader(Duration::ZERO);
+            }
             AppendAnswer::HigherVote(_) => {}
         }
     }
-}
-
-/// Whether `from` can be the leader. A manager in the member list can. A promoted node may lead before this
-/// replica knows of the promotion, so a manager's certificate is also sufficient. `votes` tells whether `from` is
-/// a voter. A voter is accepted as well, because a demoted leader remains a voter until its successor leads.
-fn may_lead(from: Peer, votes: impl FnOnce() -> bool) -> bool {
-    // A witness may have to supply the very record that has made it a voter.
-    from.role != Role::Worker || from.certified != Role::Worker || votes()
 }
 
 async fn next_append(
@@ -291,24 +286,4 @@ fn speaks_for_itself(from: Peer, vote: Ballot) -> Result<(), Refusal> {
     }
     let message = format!("node {} may not speak as node {}", from.node_id, vote.node);
     Err(Refusal::new(RefusalCode::NotAllowed, message))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use swarm_model::id::NodeId;
-
-    #[test]
-    fn a_worker_leads_only_while_it_is_being_promoted_or_demoted() {
-        let check = |role, certified, votes, expect| {
-            let addr = ([127, 0, 0, 1], 9).into();
-            let from = Peer { node_id: NodeId::from_raw(9), role, certified, addr, key: None };
-            assert_eq!(may_lead(from, || votes), expect, "{from:?}, votes: {votes}");
-        };
-        check(Role::Manager, Role::Manager, true, true);
-        check(Role::Worker, Role::Worker, false, false);
-        check(Role::Worker, Role::Manager, false, true);
-        check(Role::Manager, Role::Worker, false, true);
-        check(Role::Worker, Role::Worker, true, true);
-    }
 }

@@ -69,6 +69,7 @@ pub(crate) async fn install(
     hello: SnapshotHello,
     stream: &mut MessageStream,
 ) -> Result<SnapshotAnswer, CallError> {
+    guard.note_if_older(hello.vote.term);
     let meta = match SnapshotMeta::try_from(hello.head) {
         Ok(meta) => meta,
         Err(reason) => return Ok(SnapshotAnswer::Failed(reason)),

@@ -35,6 +35,7 @@ use crate::roles::Roles;
 use crate::service::{Guard, install};
 use crate::status::Status;
 use crate::timing::{HEARTBEAT, Tuner, metered_pause};
+use crate::trust::Trust;
 use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
 
@@ -66,6 +67,7 @@ pub(crate) struct Tail {
     pub(crate) contact: Contact,
     pub(crate) gate: Gate,
     pub(crate) guard: Guard,
+    pub(crate) trust: Trust,
     pub(crate) sources: Sources,
     pub(crate) work: Blocking,
     pub(crate) random: Random,
@@ -83,6 +85,8 @@ enum Ended {
     Outranked,
     /// The other replica has nothing newer, and has not heard from a leader for a long time.
     Stale,
+    /// The other replica is a worker's, and this node reads only from managers.
+    Unproven,
 }
 
 /// Why a replica cannot be tailed.
@@ -112,7 +116,7 @@ impl Tail {
         // Nodes whose stream went stale or failed. Cleared when a source has brought news of an active leader, and
         // when all nodes have been asked.
         let mut tried = BTreeSet::new();
-        let mut failures = 0;
+        let (mut failures, mut took_workers) = (0, false);
         loop {
             if self.unfed().await.is_err() {
                 return;
@@ -121,6 +125,11 @@ impl Tail {
             let mut sources = self.sources.in_order(self.node_id, &group);
             sources.retain(|node| self.transport.address(*node).is_some());
             sources.retain(|node| !self.views.peek().nodes.is_metered(*node));
+            let takes_workers = self.takes_workers();
+            sources.retain(|node| takes_workers || !self.trust.is_listed_worker(*node));
+            if std::mem::replace(&mut took_workers, takes_workers) != takes_workers {
+                failures = 0;
+            }
             let count = u32::try_from(sources.len()).unwrap_or(u32::MAX).max(1);
             if sources.iter().all(|node| tried.contains(node)) {
                 tried.clear();
@@ -130,6 +139,11 @@ impl Tail {
                 match self.tail(source, sources::rank(source, &group)).await {
                     Ok(Ended::Fed | Ended::Installed | Ended::Outranked) => {
                         failures = 0;
+                        sleep(PAUSE.0).await;
+                        continue;
+                    }
+                    Ok(Ended::Unproven) => {
+                        tried.insert(source);
                         sleep(PAUSE.0).await;
                         continue;
                     }
@@ -152,6 +166,11 @@ impl Tail {
             // All sources share the pause of a metered node, so that dead sources do not delay its return.
             sleep(pause.max(self.thrift(self.contact.isolation()) / count)).await;
         }
+    }
+
+    /// Whether a worker may be the source. With forged records, a manager could win an election.
+    fn takes_workers(&self) -> bool {
+        self.trust.is_worker() || self.trust.is_stranded()
     }
 
     fn is_metered(&self) -> bool {
@@ -265,11 +284,19 @@ impl Tail {
             if self.is_fed() || !self.gate.lets_records_in() {
                 return Ok(Ended::Fed);
             }
+            // A source may be promoted or demoted meanwhile, and so may this node.
+            let is_trusted = self.trust.is_worker() || self.trust.is_proven(source);
+            if !is_trusted && !self.trust.is_stranded() {
+                return Ok(Ended::Unproven);
+            }
             match frame::decode(&message).map_err(CallError::from)? {
                 TailNews::Heard(ago) => {
                     let ago = ago.map(Duration::from_millis);
                     ago.into_iter().for_each(|ago| self.contact.relayed(ago));
                     self.contact.report(ago);
+                    if let Some(ago) = ago.filter(|_| is_trusted) {
+                        self.trust.note_leader(ago);
+                    }
                     let stale = ago.is_none_or(|ago| ago > STALE * self.tuner.timing().lease());
                     if stale
                         && !is_new

@@ -102,6 +102,8 @@ pub(crate) struct Cluster {
     nodes: BTreeMap<NodeId, Node>,
     snapshot_interval: u64,
     pub(crate) max_learners: usize,
+    /// The nodes that start with a worker's certificate.
+    pub(crate) workers: Vec<u128>,
 }
 
 pub(crate) fn id(number: u128) -> NodeId {
@@ -154,7 +156,7 @@ pub(crate) async fn alone(store: Store) -> (Consensus, TaskGroup) {
         inline_io: false,
         seed: 1,
         gate: Gate::open_from_the_start(),
-        is_witness: false,
+        role: Role::Manager,
         max_learners: DEFAULT_MAX_LEARNERS,
         sources: Sources::new(Vec::new),
     };
@@ -172,6 +174,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             snapshot_interval: 10_000,
             max_learners: DEFAULT_MAX_LEARNERS,
+            workers: Vec::new(),
         }
     }
 
@@ -220,14 +223,14 @@ impl Cluster {
             .entry(node_id)
             .or_insert_with(|| Node { disk: MemDisk::new(seed), running: None });
         let inbox = Arc::new(Inbox::default());
-        let transport =
-            self.network.node(node_id, Role::Manager, Arc::new(Everybody), inbox.clone());
+        let role = if self.workers.contains(&number) { Role::Worker } else { Role::Manager };
+        let transport = self.network.node(node_id, role, Arc::new(Everybody), inbox.clone());
         let disk = Arc::new(node.disk.clone());
         let store = Store::open_on(disk, Path::new("/data"), LogOptions::default());
         let store = store.expect("a sound disk");
         let tasks = TaskGroup::new();
         let options = Options {
-            is_witness: false,
+            role,
             node_id,
             snapshot_interval: self.snapshot_interval,
             tables: tables(store),

@@ -7,15 +7,18 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde::Serialize;
+use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
-use swarm_net::transport::{CallError, Caller, Handler, MessageStream, Peer};
+use swarm_net::transport::{CallError, Caller, Handler, MessageStream, Peer, Transport};
 use swarm_raft::Part;
+use tokio::time::sleep;
 
-use crate::harness::{Cluster, Everybody, id};
+use crate::harness::{Cluster, Everybody, command, has, id, ids};
 
 const SECOND: Duration = Duration::from_secs(1);
+const VOTES: [Method; 2] = [Method::RaftPreVote, Method::RaftVote];
 
 /// The wire form of a vote: term, node, whether a majority granted it.
 fn vote(term: u64, node: u128, committed: bool) -> (u64, u128, bool) {
@@ -160,6 +163,7 @@ impl Handler for Liar {
 async fn tailed_replica_cannot_make_the_tailing_node_a_leader() {
     for (seed, (term, node, committed)) in (63..).zip([(99, 4, true), (99, 1, false)]) {
         let mut cluster = Cluster::of(3, seed).await;
+        cluster.workers = vec![4];
         cluster.start(4).await;
         cluster.node(1).add_learner(id(4), None).await.expect("room for a learner");
         cluster.write(&[1, 2, 3], 1).await;
@@ -174,7 +178,7 @@ async fn tailed_replica_cannot_make_the_tailing_node_a_leader() {
         cluster.network.node(id(9), Role::Worker, Arc::new(Everybody), Arc::new(lie));
         let addr = cluster.network.address(id(9)).expect("it listens");
         cluster.transport(4).set_address(id(9), addr);
-        tokio::time::sleep(60 * SECOND).await;
+        sleep(60 * SECOND).await;
         let status = cluster.node(4).status_now();
         assert_eq!((status.part, status.term), (Part::Learner, before.term), "{status:?}");
         // The false answer has done no harm: the node catches up once its links are back.
@@ -182,4 +186,146 @@ async fn tailed_replica_cannot_make_the_tailing_node_a_leader() {
         cluster.write(&[1, 2, 3], 2).await;
         cluster.all_have(2).await;
     }
+}
+
+/// Starts node 9 with a worker's certificate, and tells the three voters its address.
+fn worker(cluster: &Cluster, handler: Arc<dyn Handler>) -> Arc<dyn Transport> {
+    let worker = cluster.network.node(id(9), Role::Worker, Arc::new(Everybody), handler);
+    let address = |number| cluster.network.address(id(number)).expect("it listens");
+    for number in 1..=3 {
+        cluster.transport(number).set_address(id(9), address(9));
+        worker.set_address(id(number), address(number));
+    }
+    worker
+}
+
+/// The term and the leader according to each of the three voters.
+fn leaders(cluster: &Cluster) -> [(u64, Option<NodeId>); 3] {
+    [1, 2, 3].map(|number| cluster.node(number).status_now()).map(|now| (now.term.0, now.leader))
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_gets_no_vote_and_delays_no_election() {
+    let mut cluster = Cluster::of(3, 65).await;
+    let worker = worker(&cluster, Arc::new(Liar(News::Heard(None))));
+    let campaign = async |voters: &[u128]| {
+        for (voter, method) in voters.iter().flat_map(|to| VOTES.map(|method| (*to, method))) {
+            let ask = frame::encode(&(vote(99, 9, false), Some((98u64, 9999u64)), true));
+            let answer = worker.call(id(voter), method, ask, SECOND).await;
+            let Err(CallError::Refused(refusal)) = answer else {
+                panic!("{method:?} was answered by {voter}: {answer:?}")
+            };
+            assert_eq!(refusal.code, RefusalCode::NotAllowed);
+        }
+    };
+    sleep(60 * SECOND).await;
+    let before = leaders(&cluster);
+    campaign(&[1, 2, 3]).await;
+    assert_eq!(leaders(&cluster), before);
+
+    cluster.kill(1, false).await;
+    for _ in 0..30 {
+        campaign(&[2, 3]).await;
+        sleep(SECOND / 10).await;
+    }
+    assert!([2, 3].iter().any(|number| cluster.node(*number).status_now().is_leader()));
+}
+
+/// The wire format of the answers to heartbeats and records.
+#[derive(Serialize)]
+enum Answer {
+    Matched(At),
+    Conflict((u64, u64)),
+    HigherVote((u64, u128, bool)),
+}
+
+/// A learner that gives one answer to all heartbeats and records, and claims a later term for each snapshot.
+struct Learner(Bytes);
+
+impl Handler for Learner {
+    fn call(
+        &self,
+        _from: Caller,
+        _method: Method,
+        _body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
+        std::future::ready(Ok(self.0.clone())).boxed()
+    }
+
+    fn stream(
+        &self,
+        _from: Peer,
+        method: Method,
+        _hello: Bytes,
+        mut stream: MessageStream,
+    ) -> BoxFuture<'static, ()> {
+        let installed = frame::encode(&(0u8, vote(99, 9, false)));
+        let answer = if method == Method::RaftSnapshot { installed } else { self.0.clone() };
+        async move {
+            while let Ok(Some(_)) = stream.recv().await {
+                drop(stream.send(answer.clone()).await);
+            }
+        }
+        .boxed()
+    }
+
+    fn datagram(&self, _from: Peer, _payload: Bytes) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn answers_of_a_worker_neither_depose_nor_stop_the_leader() {
+    let answers = [
+        Answer::HigherVote(vote(99, 9, false)),
+        Answer::Matched(Some((99, 9999))),
+        Answer::Conflict((0, 0)),
+    ];
+    // With the short interval, the log is purged, and the learner gets a snapshot.
+    for (answer, interval) in answers.iter().flat_map(|answer| [(answer, 10_000), (answer, 8)]) {
+        let cluster = Cluster::with_interval(3, 66, interval).await;
+        for number in 1..50 {
+            cluster.write(&[1, 2, 3], number).await;
+        }
+        let before = leaders(&cluster);
+        worker(&cluster, Arc::new(Learner(frame::encode(answer))));
+        cluster.node(1).add_learner(id(9), None).await.expect("room for a learner");
+        sleep(30 * SECOND).await;
+        assert_eq!(leaders(&cluster), before);
+        cluster.node(1).propose(&command(50)).await.expect("it still leads");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn manager_does_not_tail_a_worker() {
+    let mut cluster = Cluster::of(3, 67).await;
+    // The leader sends nothing to this manager, which knows no roles yet, and reaches only the worker at first.
+    cluster.start(4).await;
+    (1..=3).for_each(|other| cluster.network.cut(id(4), id(other)));
+    let lie = News::Records(vote(99, 9, true), None, None, Vec::new(), Bytes::new());
+    worker(&cluster, Arc::new(Liar(lie)));
+    cluster.transport(4).set_address(id(9), cluster.network.address(id(9)).expect("it listens"));
+    sleep(12 * SECOND).await;
+    assert_eq!(cluster.node(4).status_now().term.0, 0);
+    cluster.network.heal_all();
+    cluster.write(&[1, 2, 3], 1).await;
+    cluster.all_have(1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn voter_that_cannot_prove_its_promotion_is_elected_if_no_other_can_be() {
+    let mut cluster = Cluster::of(3, 68).await;
+    cluster.kill(3, false).await;
+    cluster.workers = vec![4];
+    cluster.start(4).await;
+    cluster.node(1).add_learner(id(4), None).await.expect("room for a learner");
+    cluster.node(1).set_voters(ids(&[1, 3, 4])).await.expect("a majority of both sets runs");
+    cluster.write(&[1, 4], 1).await;
+    cluster.all_have(1).await;
+    cluster.kill(1, false).await;
+    cluster.kill(2, false).await;
+    // Node 3 has missed the change, and only node 4 has the whole log.
+    cluster.start(3).await;
+    sleep(50 * SECOND).await;
+    cluster.write(&[3, 4], 2).await;
+    cluster.all_have(2).await;
+    assert!(has(&cluster.node(3), 1));
 }

@@ -10,6 +10,7 @@ use crate::harness::{Cluster, has, id, ids, wait_until};
 async fn crowded(seed: u64, interval: u64) -> Cluster {
     let mut cluster = Cluster::with_interval(3, seed, interval).await;
     cluster.max_learners = 1;
+    cluster.workers = vec![4, 5, 6];
     for number in [1, 2, 3] {
         // Restart each voter with the new limit, because any of them may become the leader.
         cluster.kill(number, false).await;

@@ -1,5 +1,6 @@
 //! An attacker has the disk of a removed manager, and signs certificates with the CA key from that disk.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -10,10 +11,14 @@ use swarm_gate::backend::Replica as _;
 use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
-use swarm_net::rpc::{Kind, Method, RefusalCode};
-use swarm_net::transport::{CallError, Transport};
+use swarm_net::frame;
+use swarm_net::rpc::{Kind, Method, Refusal, RefusalCode};
+use swarm_net::transport::{
+    CallError, Caller, Handler, Members, Membership, MessageStream, Peer, Transport,
+};
 use tokio::time::sleep;
 
+use super::lost_replicas::until_well;
 use super::{agree, goes_on, leader_of, others, until_settled};
 use crate::sim::cluster::Kill;
 use crate::sim::run::Run;
@@ -83,7 +88,7 @@ pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Res
     .boxed()
 }
 
-/// A worker pretends to be the Raft leader. The other nodes accept records only from managers.
+/// A worker pretends to be the Raft leader. The other nodes accept records and votes only from managers.
 pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -94,17 +99,97 @@ pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result
             let node = run.cluster.node(from)?;
             for number in others(run, &[manager, worker]) {
                 let to = run.cluster.id(number)?;
-                for method in [Method::RaftHeartbeat, Method::RaftTransferLeader] {
+                for method in [
+                    Method::RaftHeartbeat,
+                    Method::RaftTransferLeader,
+                    Method::RaftVote,
+                    Method::RaftPreVote,
+                ] {
                     let answer = call(&*node.core().transport, to, method).await;
                     let text = format!("{method:?} by n{from} on n{number}: {answer:?}");
                     ensure!(is_served(&answer) == expected, text);
                 }
             }
         }
+        vote_in_a_later_term(run, manager, worker).await?;
+        readmit_as_a_worker(run, manager, worker).await?;
         goes_on(run, 5, 20, "after the attempts").await?;
         run.settle().await
     }
     .boxed()
+}
+
+/// A term that no election of a scenario reaches.
+const LATER_TERM: u64 = 5000;
+
+fn ensure_no_later_term(run: &Run) -> anyhow::Result<()> {
+    for number in others(run, &[]) {
+        let term = run.cluster.node(number)?.core().consensus.status_now().term;
+        ensure!(term.0 < LATER_TERM, "n{number} is in term {term}");
+    }
+    Ok(())
+}
+
+/// A worker has granted a vote that led to nothing. The leader stays, and the worker gets a new replica.
+async fn vote_in_a_later_term(run: &mut Run, manager: u32, worker: u32) -> anyhow::Result<()> {
+    let ballot = (LATER_TERM, run.cluster.id(manager)?, false);
+    let ask = frame::encode(&(ballot, Some((LATER_TERM, 0u64)), true));
+    let transport = run.cluster.node(manager)?.core().transport.clone();
+    transport.call(run.cluster.id(worker)?, Method::RaftVote, ask, DEADLINE).await?;
+    ensure!(ensure_no_later_term(run).is_err(), "the worker has not voted");
+    sleep(Duration::from_secs(15)).await;
+    until_well(run).await?;
+    ensure_no_later_term(run)
+}
+
+/// A worker grants the readmission of a manager that has lost its replica. The manager waits for the leader.
+async fn readmit_as_a_worker(run: &mut Run, manager: u32, worker: u32) -> anyhow::Result<()> {
+    run.cluster.kill(worker, Kill::Process).await?;
+    let granter = Arc::new(Granter);
+    run.cluster.network.node(run.cluster.id(worker)?, Role::Worker, granter.clone(), granter);
+    run.cluster.kill(manager, Kill::Process).await?;
+    run.cluster.empty(manager)?;
+    run.cluster.boot(manager).await?;
+    sleep(DEADLINE).await;
+    run.cluster.boot(worker).await?;
+    until_well(run).await?;
+    ensure_no_later_term(run)
+}
+
+/// Grants every request for readmission, in a later term.
+struct Granter;
+
+impl Members for Granter {
+    fn membership(&self, _node: NodeId) -> Membership {
+        Membership::Unknown
+    }
+}
+
+impl Handler for Granter {
+    fn call(
+        &self,
+        _from: Caller,
+        method: Method,
+        _body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
+        if method != Method::Readmit {
+            return std::future::pending().boxed();
+        }
+        let (record, boot) = (0u64, 0u64);
+        std::future::ready(Ok(frame::encode(&(LATER_TERM, record, boot)))).boxed()
+    }
+
+    fn stream(
+        &self,
+        _from: Peer,
+        _method: Method,
+        _hello: Bytes,
+        _stream: MessageStream,
+    ) -> BoxFuture<'static, ()> {
+        std::future::ready(()).boxed()
+    }
+
+    fn datagram(&self, _from: Peer, _payload: Bytes) {}
 }
 
 /// Whether the call reached its handler. The test's calls have no valid request body, so a call that is refused as

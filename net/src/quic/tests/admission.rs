@@ -88,6 +88,18 @@ async fn a_node_that_is_not_listed_takes_part_in_the_consensus_only() {
     }
 }
 
+#[tokio::test]
+async fn a_connection_for_consensus_tells_both_ends_the_certified_role() {
+    let root = root(1);
+    let manager = node(&identity(&root, 1, Role::Manager), any_port());
+    let worker = node(&identity(&root, 2, Role::Worker), any_port());
+    manager.mesh.set_address(worker.id, worker.addr);
+    assert_eq!(manager.mesh.certified(worker.id), None);
+    assert_eq!(manager.mesh.call(worker.id, Method::RaftVote, BODY, LONG).await, Ok(BODY));
+    assert_eq!(manager.mesh.certified(worker.id), Some(Role::Worker));
+    assert_eq!(worker.mesh.certified(manager.id), Some(Role::Manager));
+}
+
 /// Returns three nodes: a node that knows the key of a member, that member, and an impostor. The impostor has used
 /// the CA's key to get a certificate in the member's name.
 fn impersonated() -> (Node, Node, Node) {
