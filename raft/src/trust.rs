@@ -77,18 +77,25 @@ impl Trust {
     pub(crate) fn is_worker(&self) -> bool {
         self.replica.get().is_some_and(|replica| {
             let me = replica.me();
-            self.listed(me).unwrap_or(replica.certified) == Role::Worker && !self.votes(me)
+            // A manager that replays its log may pass the time before its promotion.
+            replica.certified == Role::Worker
+                && self.listed(me).is_none_or(|role| role == Role::Worker)
+                && !self.votes(me)
         })
     }
 
     /// Whether this node has had no working leader for so long that it may have missed a promotion.
     pub(crate) fn is_stranded(&self) -> bool {
-        let is_only_voter = self.replica.get().is_some_and(|replica| {
+        let is_exempt = self.replica.get().is_some_and(|replica| {
             let server = replica.server.borrow_watched();
-            server.membership_config.voter_ids().eq([server.id])
+            let mut voters = server.membership_config.voter_ids();
+            // A manager that has lost its replica may have been the only voter.
+            voters.all(|id| id == server.id)
+                && (replica.certified == Role::Manager
+                    || server.membership_config.voter_ids().next().is_some())
         });
         let lease = self.lease();
-        !is_only_voter && self.heard().is_stranded(Instant::now(), lease)
+        !is_exempt && self.heard().is_stranded(Instant::now(), lease)
     }
 
     /// Records that a leader was active `ago`.

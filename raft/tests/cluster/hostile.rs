@@ -303,7 +303,7 @@ async fn manager_does_not_tail_a_worker() {
     let lie = News::Records(vote(99, 9, true), None, None, Vec::new(), Bytes::new());
     worker(&cluster, Arc::new(Liar(lie)));
     cluster.transport(4).set_address(id(9), cluster.network.address(id(9)).expect("it listens"));
-    sleep(12 * SECOND).await;
+    sleep(60 * SECOND).await;
     assert_eq!(cluster.node(4).status_now().term.0, 0);
     cluster.network.heal_all();
     cluster.write(&[1, 2, 3], 1).await;
