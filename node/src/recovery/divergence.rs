@@ -271,7 +271,7 @@ async fn followers_agree(core: &Core) -> bool {
 
 /// Compares once. Returns a message for users if the result is undecided. Does not return if this replica must be
 /// discarded.
-async fn check(core: &Core) -> Option<String> {
+pub(super) async fn check(core: &Core) -> Option<String> {
     let voters = core.consensus.status_now().voters;
     let mut others = Comparison::begin(core);
     let mut undecided = None;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use swarm_model::node::Role;
 
 use crate::core::Core;
-use crate::recovery::quarantine;
+use crate::recovery::{divergence, quarantine};
 
 /// A deposed leader has noticed the loss of its majority within this time, and a candidate has won or lost.
 const SETTLED: Duration = Duration::from_secs(10);
@@ -29,6 +29,8 @@ async fn watch(core: &Core) {
         for voter in status.voters.into_iter().filter(|voter| *voter != core.id) {
             let Ok(Some(told)) = core.consensus.outline_of(voter, &[0]).await else { continue };
             if told.leads && told.outline.term < term.0 {
+                // If the managers were set back, this replica has lost records to report.
+                Box::pin(divergence::check(core)).await;
                 quarantine::enter(core, "it has voted in a later term than the leader's").await;
                 return;
             }
