@@ -161,13 +161,14 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
     chain("passing", Hook::Forward, rules.collect())
 }
 
-/// Drops what a stopping task sends from a published port to a client whose flow has been deleted. The packet
-/// would begin a connection to the outside, and the client's datagrams would follow it back to this task.
+/// Drops what a stopping task sends from a published UDP port to a client whose flow has been deleted. The
+/// packet would begin a connection to the outside, and the client's datagrams would follow it back to this task.
 fn drop_late_replies(interfaces: Interfaces) -> Vec<Expression> {
     let is_late = [
         read(Field::Source, 0),
         Expression::In { set: "stopping".to_owned(), at: 0 },
         read(Field::Protocol, 1),
+        Expression::Is { at: 1, value: vec![super::UDP] },
         read(Field::Bytes { header: Header::Transport, offset: 0, length: 2 }, 2),
         Expression::In { set: "inward".to_owned(), at: 0 },
         Expression::Drop,
