@@ -13,15 +13,17 @@ use crate::round_context::is_current;
 /// Whether the outdated `task` may listen on a port that `service` now publishes under its own number. A task in
 /// the network of its node has such a port without declaring it. A user who chooses start-first knows better.
 pub(crate) fn listens_unpublished(service: &Service, task: &Task) -> bool {
+    !is_current(task, service) && would_listen(service, &task.template)
+}
+
+/// The same for a task of the service's `other` template.
+pub(crate) fn would_listen(service: &Service, other: &TaskTemplate) -> bool {
     let is_new = |port: &Port| {
         let is_same = |old: &Port| (old.target, old.protocol) == (port.target, port.protocol);
-        port.is_counted()
-            && port.published == port.target
-            && !task.template.ports.iter().any(is_same)
+        port.is_counted() && port.published == port.target && !other.ports.iter().any(is_same)
     };
-    let runtime = &task.template.runtime;
-    !is_current(task, service)
-        && service.template.ports.iter().any(is_new)
+    let runtime = &other.runtime;
+    service.template.ports.iter().any(is_new)
         && !runtime.has_own_network()
         && runtime.program().networks.is_empty()
         && may_stop_first(service)
@@ -62,11 +64,16 @@ pub(crate) fn may_stop_first(service: &Service) -> bool {
 /// task with a host port, or `--replicas-max-per-node` tasks.
 pub(crate) fn outnumbers_nodes(view: &View, service: &Service) -> bool {
     let ServiceMode::Replicated { replicas } = service.spec.mode else { return false };
-    let each = match service.template.ports.iter().any(Port::is_counted) {
-        true => 1,
-        false => service.template.placement.max_replicas_per_node as usize,
-    };
+    let each = tasks_per_node(service);
     let nodes =
         view.nodes.values().filter(|it| takes(view, service, it) && meets_constraints(service, it));
     each > 0 && (1..replicas as usize).contains(&nodes.count().saturating_mul(each))
+}
+
+/// The most tasks of `service` that a node takes; 0 without a limit.
+pub(crate) fn tasks_per_node(service: &Service) -> usize {
+    match service.template.ports.iter().any(Port::is_counted) {
+        true => 1,
+        false => service.template.placement.max_replicas_per_node as usize,
+    }
 }

@@ -19,8 +19,8 @@ use super::slot::{self, Next, SlotPlan};
 use super::update_monitor::is_unhealthy;
 use crate::enforcer::{Stance, is_staged, meets_constraints};
 use crate::holds;
-use crate::host_ports::outnumbers_nodes;
-use crate::round_context::{Gate, RoundContext, is_current};
+use crate::host_ports::{outnumbers_nodes, tasks_per_node};
+use crate::round_context::{Gate, RoundContext, is_bound, is_current};
 
 /// How long a task waits for a node before its slot counts as [`Stage::Unplaced`].
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
@@ -206,6 +206,12 @@ fn start(
             Some(at) => Stage::Moving { until: Some(at), proven: false },
             None => Stage::Unplaced,
         };
+    }
+    if plan.old.is_none() && !is_bound(task.slot) && tasks_per_node(service) > 0 {
+        // The task may have waited beyond the number of nodes, without a time-out, until one more was open.
+        let opened = facts.view.nodes.values().map(|it| it.meta.updated_at).max();
+        let assigned = task.node.map(|_| task.meta.updated_at.min(task.status.since));
+        begun = assigned.or(opened).map_or(begun, |at| at.max(begun));
     }
     let mut timeout = start_timeout(service, task);
     if update.kind == UpdateKind::Update && task.node.is_none() && are_all_closed(facts, service) {

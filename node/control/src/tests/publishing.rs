@@ -360,6 +360,26 @@ fn tasks_beyond_the_number_of_nodes_fail_no_update_and_are_no_canary() {
 }
 
 #[test]
+fn a_node_that_joins_during_an_update_fails_no_task_that_has_waited_for_it() {
+    for replicas in [3, 4] {
+        let mut cluster = Cluster::new(2);
+        let web = cluster.create(server("web", Some(replicas)));
+        cluster.settle();
+        cluster.update(web, |spec| {
+            (spec.update.parallelism, spec.update.start_timeout_ms) = (0, 30_000);
+            spec.update.monitor_ms = 600_000;
+            spec.task_template.force_update += 1;
+        });
+        cluster.settle_now();
+        cluster.now = cluster.now.after(std::time::Duration::from_secs(60));
+        cluster.add_node();
+        cluster.settle();
+        let over = state(&cluster, web);
+        assert_eq!((over.kind, cluster.running(web).len()), (UpdateKind::Update, 3), "{over:?}");
+    }
+}
+
+#[test]
 fn a_newly_published_port_is_not_started_beside_a_task_that_may_listen_on_it() {
     for (nodes, replicas) in [(1, Some(1)), (3, Some(3)), (3, Some(2)), (2, None)] {
         let mut cluster = Cluster::new(nodes);
