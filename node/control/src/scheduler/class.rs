@@ -23,7 +23,7 @@ use super::pending_reason;
 use super::preferences::{self, Preferences};
 use super::share::{Share, shares};
 use super::tree::{Entry, Rank, Tree};
-use crate::host_ports::listens_unpublished;
+use crate::host_ports::{listens_unpublished, would_listen};
 use crate::platforms::Lacks;
 use crate::round_context::RoundContext;
 
@@ -361,15 +361,18 @@ impl<'a> Class<'a> {
     /// Counts the placements that `other` has already made in this round. `other` is the class for another
     /// template of the same service.
     pub(super) fn catch_up(&mut self, other: &Self) {
+        let listens = u32::from(would_listen(self.service, &other.service.template));
         for (own, other) in self.shares.iter_mut().zip(&other.shares) {
+            own.listeners += listens * (other.held - own.held);
             // Tasks occupy their node regardless of their template.
             own.staying += other.held - own.held;
             own.held = other.held;
         }
     }
 
-    /// Counts a task that was placed on the node at `at` with another template of the service.
-    pub(super) fn note_taken(&mut self, at: usize) {
+    /// Counts a task that was placed on the node at `at` with the template of `other`.
+    pub(super) fn note_taken(&mut self, at: usize, other: &Service) {
+        self.shares[at].listeners += u32::from(would_listen(self.service, &other.template));
         self.shares[at].held += 1;
         self.shares[at].staying += 1;
         self.tree = None;

@@ -253,7 +253,7 @@ impl<'a> Scheduler<'a> {
         let (first, last) = templates_of(service);
         for (other, class) in self.classes.range_mut(first..=last) {
             if *other != key(service) {
-                class.note_taken(at);
+                class.note_taken(at, service);
             }
         }
     }
