@@ -1,6 +1,6 @@
 //! The entry point for builds: receives contexts, builds images, and cleans up after builds.
 
-use std::io::{BufRead as _, BufReader, Read};
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,10 +9,12 @@ use std::time::SystemTime;
 use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_images::build::CACHE_AGE;
 use swarm_images::files::{inflate, unpack};
-use swarm_images::{Digest, Images, Reference};
+use swarm_images::memory::Reservation;
+use swarm_images::{Digest, Images, Reference, weight};
 use swarm_model::clock::Clock;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
+use swarm_runtime::process::allocator::Allocator;
 use swarm_runtime::{ProcessConfig, ProcessRuntime, TaskRuntime as _, remove_tree};
 use tokio::sync::OnceCell;
 
@@ -23,7 +25,11 @@ use crate::files::TreeNode;
 use crate::options::Options;
 
 /// Size limit of a request's first line, which holds the build options.
-const OPTIONS_MAX: u64 = 16 << 20;
+const OPTIONS_MAX: usize = 16 << 20;
+/// That line is read in parts of this size, each of which is reserved first.
+const PART: usize = 64 << 10;
+/// A parsed Dockerfile takes at most about this many times its text.
+const DOCKERFILE_COPIES: usize = 16;
 /// Docker's clients give a random name with this prefix to a Dockerfile from outside the context.
 const ADDED_DOCKERFILE: &str = ".dockerfile.";
 /// Enough zeros for the longest padding of a file in a tar archive, plus the two closing blocks.
@@ -47,6 +53,7 @@ pub struct Received {
     file: Dockerfile,
     tags: Vec<Reference>,
     scratch: Scratch,
+    _memory: Reservation,
 }
 
 impl Builder {
@@ -110,14 +117,13 @@ impl Builder {
                 "only a daemon that runs as root can build images".to_owned(),
             ));
         }
-        let (mut request, mut line) = (BufReader::new(request), Vec::new());
-        let read = request.by_ref().take(OPTIONS_MAX).read_until(b'\n', &mut line);
-        read.map_err(|why| Error::Failed(format!("the request is incomplete: {why}")))?;
-        let options: Options =
-            serde_json::from_slice(&line).map_err(|why| format!("invalid build options: {why}"))?;
+        let _memory = self.shared.images.memory().enter();
+        let (mut request, mut memory) = (BufReader::new(request), Reservation::default());
+        let options = read_options(&mut request, &mut memory)?;
         let tags = options.tags.iter().map(|tag| name(tag)).collect::<Result<_, _>>()?;
         options.platform.as_deref().map(crate::plan::platform).transpose()?;
-        let parse = |bytes: &[u8]| {
+        let mut parse = |bytes: &[u8]| {
+            memory.grow(DOCKERFILE_COPIES * bytes.len().min(TEXT_MAX))?;
             decode(options.file(), bytes).and_then(|text| Dockerfile::parse(options.file(), &text))
         };
         let given = options.text.as_ref().map(|text| parse(text.as_bytes())).transpose()?;
@@ -135,7 +141,7 @@ impl Builder {
             Some(file) => file,
             None => parse(&take_dockerfile(&context, options.file())?)?,
         };
-        Ok(Received { options, file, tags, scratch })
+        Ok(Received { options, file, tags, scratch, _memory: memory })
     }
 
     /// Builds the image, and returns its digest. Blocks, so it must not run on a thread for asynchronous tasks.
@@ -143,9 +149,11 @@ impl Builder {
     /// # Errors
     /// The error of the first step that fails, with its line. No container or temporary file is left behind.
     pub fn build(&self, received: Received, caller: &Caller) -> Result<Digest, Error> {
-        let Received { options, file, tags, scratch } = &received;
+        let _memory = self.shared.images.memory().enter();
+        let Received { options, file, tags, scratch, .. } = &received;
         let built = execute::build(&self.shared, caller, (file, options, tags), scratch);
         drop(received);
+        Allocator::trim();
         if let Some(budget) = self.shared.images.budget() {
             budget.invalidate();
             // A step can fill a cache mount between two checks, or leave too little room for the next step.
@@ -172,6 +180,24 @@ impl Builder {
             budget.invalidate();
         }
     }
+}
+
+/// Reads the first line of a request, and adds what the options take to `memory`.
+fn read_options(request: &mut dyn BufRead, memory: &mut Reservation) -> Result<Options, Error> {
+    let (mut line, mut text) = (Vec::new(), Reservation::default());
+    while !line.ends_with(b"\n") {
+        if line.len() >= OPTIONS_MAX {
+            let most = OPTIONS_MAX >> 20;
+            return Err(format!("the build options are over the limit of {most} MiB").into());
+        }
+        text.grow(PART)?;
+        let read = (&mut *request).take(PART as u64).read_until(b'\n', &mut line);
+        if read.map_err(|why| Error::Failed(format!("the request is incomplete: {why}")))? == 0 {
+            break;
+        }
+    }
+    memory.grow(weight(&line))?;
+    Ok(serde_json::from_slice(&line).map_err(|why| format!("invalid build options: {why}"))?)
 }
 
 fn name(tag: &str) -> Result<Reference, Error> {

@@ -8,6 +8,7 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use swarm_images::build::StepResult;
+use swarm_images::memory::Reservation;
 use swarm_images::{Digest, ImageConfig, Images, Platform, Reference, Unpacked};
 use swarm_model::units::Timestamp;
 
@@ -22,6 +23,8 @@ const CHANGES_MAX: usize = 1_000_000;
 /// Maximum total length of the changed paths, in bytes. The limit is needed because the container chooses the
 /// paths, and each path can be 4 KiB long.
 const PATHS_MAX: usize = 64 << 20;
+/// A change is in memory as a path, as a part of the response, and in its JSON.
+const CHANGE_COPIES: usize = 4;
 /// The files that the runtime mounts in every container.
 const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
@@ -69,13 +72,14 @@ impl ContainerFiles {
     pub fn changes(&self) -> Result<Vec<(PathBuf, ChangeKind)>, Error> {
         let mut changes = Vec::new();
         let Some((upper, below)) = self.upper()? else { return Ok(changes) };
-        let mut length = 0;
+        let (mut length, mut memory) = (0, Reservation::default());
         diff(&upper, &below, &mut |path, kind, _size| {
             length += path.as_os_str().len();
             if changes.len() == CHANGES_MAX || length > PATHS_MAX {
                 let count = changes.len();
                 return Err(Error::Failed(format!("more than {count} files have changed")));
             }
+            memory.grow(CHANGE_COPIES * (size_of::<PathBuf>() + path.as_os_str().len()))?;
             changes.push((Path::new("/").join(path), kind));
             Ok(())
         })?;

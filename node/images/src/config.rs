@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use swarm_model::probe::ProbeTiming;
 
-use crate::manifest::absent;
+use crate::manifest::{absent, check_weight};
 use crate::{Digest, Platform};
 
 /// The image's defaults for its containers. Field names and JSON are Docker's.
@@ -116,6 +116,7 @@ const KEYS: [(&str, &str); 4] = [
 impl ConfigFile {
     /// Parses a configuration file. Go ignores the case of keys, so some tools write `cmd` or `HealthCheck`.
     pub(crate) fn read(bytes: &[u8]) -> serde_json::Result<Self> {
+        check_weight(bytes).map_err(serde::de::Error::custom)?;
         let mut file: Value = serde_json::from_slice(bytes)?;
         for (pointer, keys) in KEYS {
             let object = file.pointer_mut(pointer).and_then(Value::as_object_mut);

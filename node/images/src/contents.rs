@@ -125,20 +125,21 @@ impl Images {
         Ok(layers)
     }
 
-    /// The manifests of an image that are stored here, one per platform.
-    pub(crate) fn manifests(&self, image: Digest) -> Vec<(Digest, Manifest)> {
-        let read = |digest| match self.document(digest) {
+    /// The manifests of an image that are stored here, one per platform. They are read one at a time, since an
+    /// index may list thousands of large ones.
+    pub(crate) fn manifests(&self, image: Digest) -> impl Iterator<Item = (Digest, Manifest)> {
+        let (own, listed) = match self.document(image) {
+            Ok(Document::Index(index)) => (None, index.manifests),
+            Ok(Document::Manifest(manifest)) => (Some((image, manifest)), Vec::new()),
+            Err(_absent) => (None, Vec::new()),
+        };
+        let mut seen = BTreeSet::new();
+        let listed = listed.into_iter().map(|it| it.digest).filter(move |it| seen.insert(*it));
+        own.into_iter().chain(listed.filter_map(|digest| match self.document(digest) {
             Ok(Document::Manifest(manifest)) => Some((digest, manifest)),
             // An index inside an index is not supported.
             Ok(Document::Index(_)) | Err(_) => None,
-        };
-        match self.document(image) {
-            Ok(Document::Index(index)) => {
-                index.manifests.iter().filter_map(|entry| read(entry.digest)).collect()
-            }
-            Ok(Document::Manifest(manifest)) => vec![(image, manifest)],
-            Err(_absent) => Vec::new(),
-        }
+        }))
     }
 
     /// The digests of an image's blobs: the image itself, its signatures, each manifest that is stored here, and
@@ -155,10 +156,8 @@ impl Images {
 
     /// The digests of an image's uncompressed layers, for all platforms that are stored here.
     pub(crate) fn diff_ids(&self, image: Digest) -> BTreeSet<Digest> {
-        let configs = self
-            .manifests(image)
-            .into_iter()
-            .filter_map(|(_digest, manifest)| self.any_config(&manifest).ok());
+        let configs =
+            self.manifests(image).filter_map(|(_digest, manifest)| self.any_config(&manifest).ok());
         configs.flat_map(|config| config.rootfs.diff_ids).collect()
     }
 

@@ -50,7 +50,7 @@ impl Images {
     /// the disk.
     pub fn bases(&self, image: Digest, target: Digest, earlier: &BTreeSet<Digest>) -> Vec<Digest> {
         let layers = |image: Digest| {
-            self.manifests(image).into_iter().flat_map(|(_, manifest)| {
+            self.manifests(image).flat_map(|(_, manifest)| {
                 let platform = self.any_config(&manifest).ok().map(|it| it.platform);
                 let layers = manifest.layers.into_iter().enumerate();
                 layers.map(move |(position, layer)| (layer, position, platform.clone()))

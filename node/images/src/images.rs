@@ -14,6 +14,7 @@ use crate::known_deltas::Deltas;
 use crate::known_volumes::KnownVolumes;
 use crate::last_needed::LastNeeded;
 use crate::manifest::Descriptor;
+use crate::memory::Memory;
 use crate::pull::Arrivals;
 use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
 use crate::store::{Blobs, ByUser, Layer, Layers, Lease, Leases, Names, Way};
@@ -79,6 +80,7 @@ struct Inner {
     volumes: KnownVolumes,
     arrivals: Arrivals,
     deltas: Mutex<Deltas>,
+    memory: Memory,
     blobs: Blobs,
     layers: Layers,
     names: Names,
@@ -148,6 +150,7 @@ impl Images {
         let (leases, arrivals) = (Arc::default(), Arrivals::default());
         let dir = dir.to_owned();
         let last_needed = LastNeeded::since(settings.clock.as_ref().map(|clock| clock.now()));
+        let memory = settings.budget.as_ref().map(|_| Memory::limited()).unwrap_or_default();
         let images = Self(Arc::new(Inner {
             dir,
             settings,
@@ -156,6 +159,7 @@ impl Images {
             volumes: KnownVolumes::default(),
             arrivals,
             deltas: Mutex::default(),
+            memory,
             blobs,
             layers,
             names,
@@ -180,6 +184,11 @@ impl Images {
     /// See [`Settings::budget`].
     pub fn budget(&self) -> Option<&Arc<dyn Budget>> {
         self.0.settings.budget.as_ref()
+    }
+
+    /// The memory for archives and builds, which is limited if the store has a budget.
+    pub fn memory(&self) -> &Memory {
+        &self.0.memory
     }
 
     pub(crate) fn registries(&self) -> &Registries {
@@ -412,6 +421,7 @@ impl Images {
         lease: &mut Lease,
         open: impl Fn(&Descriptor) -> Result<R, Error>,
     ) -> Result<(Vec<PathBuf>, Root), Error> {
+        let _memory = self.memory().enter();
         let (mut stack, mut root): (Vec<Layer>, _) = (Vec::new(), Root::default());
         for (blob, (diff_id, on)) in blobs.iter().zip(stacked(diff_ids)) {
             let layer = loop {

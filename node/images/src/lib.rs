@@ -34,6 +34,7 @@ mod manage;
 #[cfg(test)]
 mod manage_tests;
 mod manifest;
+pub mod memory;
 mod platform;
 mod programs;
 mod pull;
@@ -61,6 +62,7 @@ pub use error::{Error, Lack};
 pub use history::HistoryStep;
 pub use images::{Images, Revisions, Root, Settings, Unpacked};
 pub use manage::{Details, Removed, Summary};
+pub use manifest::weight;
 pub use platform::{Platform, machines_without};
 pub use pull::{BlobSizes, Chunks, Held, Progress, Pull, Pulled, Resolved, Source, Upstream};
 pub use push::{Push, Pushed, Report};

@@ -10,6 +10,8 @@ use crate::{Digest, Platform};
 
 /// Size limit of a document.
 pub(crate) const DOCUMENT_MAX: u64 = 4 << 20;
+/// Limit of the memory that the values of a parsed document take, besides their texts.
+const STRUCTURE_MAX: usize = 12 << 20;
 
 pub(crate) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub(crate) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -76,9 +78,34 @@ where
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
+/// About the memory that `json` takes when it is parsed: its text, 96 bytes for a value, and 640 more for a map.
+pub fn weight(json: &[u8]) -> usize {
+    let (mut weight, mut is_text, mut bytes) = (json.len(), false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match (byte, is_text) {
+            (b'"', _) => is_text = !is_text,
+            (b'\\', true) => _ = bytes.next(),
+            (b',' | b'[', false) => weight = weight.saturating_add(96),
+            (b'{', false) => weight = weight.saturating_add(96 + 640),
+            _ => {}
+        }
+    }
+    weight
+}
+
+/// Refuses a document with too many values, before it is parsed. The error is a message for the user.
+pub(crate) fn check_weight(json: &[u8]) -> Result<(), String> {
+    if weight(json) - json.len() > STRUCTURE_MAX {
+        let most = STRUCTURE_MAX >> 20;
+        return Err(format!("its values take more memory than the limit of {most} MiB"));
+    }
+    Ok(())
+}
+
 impl Document {
     /// Parses a document; the error is a message for the user.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
+        check_weight(bytes)?;
         let fields: BTreeMap<String, serde_json::Value> = serde_json::from_slice(bytes)
             .map_err(|error| format!("it is not a JSON object: {error}"))?;
         let has = |name: &str| fields.contains_key(name);

@@ -315,3 +315,25 @@ fn a_flipped_bit_of_a_manifest_is_corrected_and_a_damaged_one_is_missing() {
     assert!(matches!(error, Error::Incomplete { .. }), "{error}");
     assert!(!path.exists(), "the damaged file must be removed");
 }
+
+#[test]
+fn an_archive_is_refused_before_its_names_or_values_fill_the_memory() {
+    let (_dir, images) = images();
+    let refusal = |archive: Vec<u8>| images.load(archive.as_slice()).unwrap_err().to_string();
+    let links = (0..40).fold(Tar::new(), |tar, it| {
+        let name = format!("{it}{}", "x".repeat(250_000));
+        tar.pax(&[("path", name.as_bytes()), ("linkpath", name.as_bytes())]).link("a", "b")
+    });
+    assert!(refusal(links.bytes()).contains("names of its files are over the limit of 16 MiB"));
+
+    let list = json!([{"Config": "a.json", "Layers": vec!["a.json"; 200_000]}]).to_string();
+    let list = Tar::new().file("a.json", "{}").file("manifest.json", &list);
+    assert!(refusal(list.bytes()).contains("limit of 12 MiB"));
+
+    let (mut layout, maps) = (Layout::default(), json!({"Rows": vec![json!({"a": 0}); 20_000]}));
+    let heavy = layout.image("heavy:1", &[], maps);
+    let quoted = layout.image("quoted:1", &[], json!({"Cmd": ["\"{,".repeat(100_000)]}));
+    images.load(layout.tar().as_slice()).unwrap();
+    assert!(images.image(heavy).unwrap_err().to_string().contains("limit of 12 MiB"));
+    images.image(quoted).unwrap();
+}

@@ -11,6 +11,7 @@ use swarm_control::task_name;
 use swarm_data::guard::{Step, Verdict, judge};
 use swarm_data::slot_directories::{self, SlotDirectories};
 use swarm_gate::remote::request::{VolumeAsk, VolumeOperation};
+use swarm_images::memory::Memory;
 use swarm_model::fence::Barrier;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::task::Task;
@@ -135,8 +136,11 @@ async fn import(
     let scope = scope(worker, id, &name, lost, slot).await?;
     let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
-    let unpacking =
-        tokio::task::spawn_blocking(move || unpack(&store, before, &called, input, scope, replace));
+    let memory = memory_for(worker, id)?;
+    let unpacking = tokio::task::spawn_blocking(move || {
+        let _memory = memory.enter();
+        unpack(&store, before, &called, input, scope, replace)
+    });
     while let Some(message) = from.recv_unless_silent(silence).await {
         let part = match Chunk::of_message(message) {
             Ok(Chunk::Ping) => continue,
@@ -175,6 +179,16 @@ fn confine_import(worker: &Worker, id: ObjectId) -> Result<(), Barrier> {
     };
     worker.volumes.set_budget(id, worker.storage.budget(namespace.clone()));
     view.nodes.get(&worker.id).map_or(Ok(()), |node| view.namespaces.fence(namespace).check(node))
+}
+
+/// The memory in which an archive for the volume `id` is decompressed.
+fn memory_for(worker: &Worker, id: ObjectId) -> Result<Memory, String> {
+    let view = worker.consensus.view();
+    let tenant = view.objects.get(&id).and_then(|it| view.namespaces.tenant(it.spec.namespace()));
+    match &worker.images {
+        Some(images) => Ok(images.of_tenant(tenant)?.here().memory().clone()),
+        None => Ok(Memory::default()),
+    }
 }
 
 /// The part of a volume that an import restores.

@@ -1,6 +1,7 @@
 //! Resolves the base images of a Dockerfile for the planner.
 
 use swarm_images::build::{Draft, Workspace};
+use swarm_images::memory::Reservation;
 use swarm_images::{ImageConfig, Platform, Reference};
 
 use super::executor::Caller;
@@ -16,6 +17,7 @@ pub(super) struct BaseImages<'a> {
     /// the same image.
     pub(super) asked: Vec<(Reference, Platform)>,
     pub(super) images: Vec<Draft>,
+    pub(super) memory: Reservation,
 }
 
 impl Bases for BaseImages<'_> {
@@ -33,7 +35,9 @@ impl Bases for BaseImages<'_> {
                 cancel.run_until_cancelled(supply.image(&wanted.0, platform, self.is_fresh));
             let digest =
                 handle.block_on(brought).ok_or(Error::Cancelled)?.map_err(Error::Failed)?;
-            self.images.push(self.workspace.base(digest, platform)?);
+            let image = self.workspace.base(digest, platform)?;
+            self.memory.grow(image.weight())?;
+            self.images.push(image);
             self.asked.push(wanted);
         }
         let image = &self.images[at];

@@ -12,7 +12,8 @@ mod run;
 mod shared;
 mod stages;
 
-use swarm_images::build::InlineCache;
+use swarm_images::build::{Draft, InlineCache};
+use swarm_images::memory::Reservation;
 use swarm_images::{Digest, Reference};
 
 pub(crate) use caches::Caches;
@@ -47,8 +48,12 @@ pub(crate) fn build(
         is_fresh: options.pull,
         asked: Vec::new(),
         images: Vec::new(),
+        memory: Reservation::default(),
     };
     let plan = plan(file, options, &workspace.platform(), &mut bases)?;
+    // Each stage copies its base, and the texts of its steps.
+    let base = bases.images.iter().map(Draft::weight).max().unwrap_or_default();
+    bases.memory.grow(2 * plan.bytes + plan.stages.len() * base)?;
     let context = &scratch.path().join(CONTEXT);
     let executor = Executor {
         shared,

@@ -134,6 +134,7 @@ impl Executor<'_> {
             std::io::pipe().map_err(|why| Error::file("fill", scratch.path(), why))?;
         let (packed, unpacked) = thread::scope(|scope| {
             let packing = scope.spawn(move || {
+                let _memory = self.shared.images.memory().enter();
                 files.pack(Path::new(CONTENT), true, &mut self.cancellable(&mut writer))
             });
             let unpacked =
@@ -148,11 +149,7 @@ impl Executor<'_> {
         let dir = self.shared.caches.dir.join(name(cache));
         let failed = |why| Error::file("prepare the cache", &dir, why);
         if !dir.join(CONTENT).exists() {
-            let empty = Selection {
-                path: PathBuf::new(),
-                top: Entry::new(Kind::Directory, (0, 0), 0),
-                below: vec![],
-            };
+            let empty = Selection::single(PathBuf::new(), Entry::new(Kind::Directory, (0, 0), 0));
             let seed = cache.seed.as_ref().map_or(Ok(empty), |seed| self.part(seed, origins))?;
             if !seed.top.is_directory() {
                 return Err(

@@ -52,6 +52,7 @@ impl<'a> Stages<'a> {
             for (stage, result) in plan.stages.iter().zip(&stages.results) {
                 let (stages, guard) = (&stages, CompletionGuard(result));
                 scope.spawn(move || {
+                    let _memory = executor.shared.images.memory().enter();
                     let built = stages.stage(stage, before).map_err(|error| stages.fail(error));
                     guard.0.get_or_init(|| built.ok());
                     drop(guard);

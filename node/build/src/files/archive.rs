@@ -6,21 +6,26 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use swarm_file::archive::{Member, WriteError, Writer};
+use swarm_images::memory::Reservation;
 use tar::EntryType;
 
 use super::entry::{DiskFile, Entry, Kind};
 use crate::error::Error;
+
+/// The memory of an entry of `links`, besides its path.
+const LINK_BYTES: usize = 96;
 
 /// An archive that is being written.
 pub(crate) struct Archive<'a> {
     out: Writer<&'a mut dyn Write>,
     /// Maps the device and inode of each hard-linked file to the archive path that holds the file's content.
     links: BTreeMap<(u64, u64), PathBuf>,
+    memory: Reservation,
 }
 
 impl<'a> Archive<'a> {
     pub(crate) fn new(out: &'a mut dyn Write) -> Self {
-        Self { out: Writer::new(out), links: BTreeMap::new() }
+        Self { out: Writer::new(out), links: BTreeMap::new(), memory: Reservation::default() }
     }
 
     /// Adds a file. `path` is relative; an empty path is the root.
@@ -34,7 +39,7 @@ impl<'a> Archive<'a> {
             entry.mtime.max(0),
         );
         it.xattrs.clone_from(&entry.xattrs);
-        match (&entry.kind, self.first_name(path, entry)) {
+        match (&entry.kind, self.first_name(path, entry)?) {
             (_, Some(first)) => (it.kind, it.link) = (EntryType::Link, bytes(&first)),
             (Kind::Directory, _) => {
                 it.path.extend(if it.path.is_empty() { &b"./"[..] } else { b"/" });
@@ -60,10 +65,13 @@ impl<'a> Archive<'a> {
     }
 
     /// If the same file was added before, returns the name of that earlier entry.
-    fn first_name(&mut self, path: &Path, entry: &Entry) -> Option<PathBuf> {
-        let Kind::File(DiskFile { inode: Some(inode), .. }) = &entry.kind else { return None };
+    fn first_name(&mut self, path: &Path, entry: &Entry) -> Result<Option<PathBuf>, Error> {
+        let Kind::File(DiskFile { inode: Some(inode), .. }) = &entry.kind else { return Ok(None) };
+        if !self.links.contains_key(inode) {
+            self.memory.grow(LINK_BYTES + path.as_os_str().len())?;
+        }
         let first = self.links.entry(*inode).or_insert_with(|| path.to_owned());
-        (first != path).then(|| first.clone())
+        Ok((first != path).then(|| first.clone()))
     }
 }
 

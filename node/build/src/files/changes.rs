@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use swarm_images::memory::Reservation;
+
 use super::archive::Archive;
-use super::entry::{Entry, Kind};
+use super::entry::{Entry, ITEM_BYTES, Kind};
 use super::resolve::resolve;
 use super::selection::Selection;
 use super::tree::TreeNode;
@@ -33,13 +35,15 @@ pub(crate) struct Changes {
     entries: BTreeMap<PathBuf, Entry>,
     /// The metadata for directories that have to be created.
     missing: Entry,
+    memory: Reservation,
 }
 
 impl Changes {
     /// An empty set of changes on top of `root`. Missing directories are created with `owner` and `mtime`.
     pub(crate) fn new(root: &TreeNode, owner: (u32, u32), mtime: i64) -> Self {
         let known = BTreeMap::from([(PathBuf::new(), Some(root.clone()))]);
-        Self { known, entries: BTreeMap::new(), missing: Entry::new(Kind::Directory, owner, mtime) }
+        let missing = Entry::new(Kind::Directory, owner, mtime);
+        Self { known, entries: BTreeMap::new(), missing, memory: Reservation::default() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -54,7 +58,12 @@ impl Changes {
         let (Some(above), Some(name)) = (real.parent(), real.file_name()) else { return Ok(None) };
         let dir = self.old(above)?;
         let found = dir.as_ref().map_or(Ok(None), |dir| dir.child(name))?;
-        self.known.entry(above.to_owned()).or_insert(dir);
+        if !self.known.contains_key(above) {
+            self.memory.grow(
+                above.as_os_str().len() + dir.as_ref().map_or(ITEM_BYTES, TreeNode::weight),
+            )?;
+            self.known.insert(above.to_owned(), dir);
+        }
         Ok(found)
     }
 
@@ -86,8 +95,14 @@ impl Changes {
         if !self.entries.contains_key(real) {
             check_name(real)?;
             self.directory(above)?;
-            self.entries.insert(real.to_owned(), entry);
+            self.insert(real, entry)?;
         }
+        Ok(())
+    }
+
+    fn insert(&mut self, real: &Path, entry: Entry) -> Result<(), Error> {
+        self.memory.grow(entry.weight(real))?;
+        self.entries.insert(real.to_owned(), entry);
         Ok(())
     }
 
@@ -104,10 +119,7 @@ impl Changes {
             (Some(false), true) => {
                 Err(format!("a directory cannot replace the file /{shown}").into())
             }
-            _same => {
-                self.entries.insert(real.to_owned(), entry);
-                Ok(())
-            }
+            _same => self.insert(real, entry),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::OFlags;
@@ -10,6 +10,9 @@ use swarm_file::tree::{Attributes, open};
 use tar::EntryType;
 
 use crate::error::Error;
+
+/// The memory of a file in a collection, besides its texts.
+pub(super) const ITEM_BYTES: usize = 224;
 
 /// A file of any type.
 #[derive(Debug, Clone)]
@@ -55,6 +58,17 @@ impl Entry {
     pub(super) fn with(kind: Kind, attributes: &Attributes) -> Self {
         let Attributes { mode, uid, gid, mtime, .. } = *attributes;
         Self { kind, mode, owner: (uid, gid), mtime, xattrs: attributes.xattrs().to_vec() }
+    }
+
+    /// About the memory that it takes in a collection, with its `path`.
+    pub(super) fn weight(&self, path: &Path) -> usize {
+        let own = match &self.kind {
+            Kind::File(DiskFile { path, .. }) | Kind::Link(path) => path.as_os_str().len(),
+            Kind::Text(text) => text.len(),
+            Kind::Directory | Kind::Special(..) => 0,
+        };
+        let xattrs = self.xattrs.iter().map(|(name, value)| 96 + name.len() + value.len());
+        ITEM_BYTES + path.as_os_str().len() + own + xattrs.sum::<usize>()
     }
 
     pub(crate) fn is_directory(&self) -> bool {

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use swarm_images::memory::Reservation;
 use swarm_model::ordering::OrderBy as _;
 
 use super::archive::Archive;
@@ -14,16 +15,22 @@ use crate::ignore::Ignore;
 use crate::pattern::{is_pattern, matches, names};
 
 /// A file, or a directory with everything in it.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Selection {
     /// The path of `top`, relative to the root of the context or stage.
     pub(crate) path: PathBuf,
     pub(crate) top: Entry,
     /// The files below `top`, with paths relative to `top`. Each directory comes before its entries.
     pub(crate) below: Vec<(PathBuf, Entry)>,
+    _memory: Reservation,
 }
 
 impl Selection {
+    /// A file or an empty directory that is on no disk.
+    pub(crate) fn single(path: PathBuf, top: Entry) -> Self {
+        Self { path, top, below: Vec::new(), _memory: Reservation::default() }
+    }
+
     /// Selects `node` and the files below it, except those that `exclude` matches. `path` is the path of `node`.
     /// Returns `None` if `node` is a socket.
     pub(crate) fn of(
@@ -31,12 +38,16 @@ impl Selection {
         node: &TreeNode,
         exclude: &Ignore,
     ) -> Result<Option<Self>, Error> {
-        let mut below = Vec::new();
+        let Some(top) = node.entry()? else { return Ok(None) };
+        let (mut below, mut memory) = (Vec::new(), Reservation::default());
+        memory.grow(top.weight(&path))?;
         walk(node, exclude, &mut |path, node| {
-            below.extend(node.entry()?.map(|entry| (path.to_owned(), entry)));
+            let Some(entry) = node.entry()? else { return Ok(()) };
+            memory.grow(entry.weight(path))?;
+            below.push((path.to_owned(), entry));
             Ok(())
         })?;
-        Ok(node.entry()?.map(|top| Self { path, top, below }))
+        Ok(Some(Self { path, top, below, _memory: memory }))
     }
 
     /// Makes root the owner of all selected files.
@@ -95,12 +106,18 @@ pub(crate) fn matching(
         return Ok(vec![(names(source).into_iter().collect(), find(root, source, root_name)?)]);
     }
     let mut found = vec![(PathBuf::new(), root.clone())];
+    let mut memory = Reservation::default();
+    let mut counted = |path: PathBuf, node: TreeNode| {
+        memory.grow(path.as_os_str().len() + node.weight()).map(|()| (path, node))
+    };
     for part in names(source) {
         for (above, dir) in std::mem::take(&mut found) {
             if part == "**" && is_deep {
-                found.push((above.clone(), dir.clone()));
+                found.push(counted(above.clone(), dir.clone())?);
                 walk(&dir, &Ignore::default(), &mut |path, node| {
-                    found.extend(node.is_directory().then(|| (above.join(path), node.clone())));
+                    if node.is_directory() {
+                        found.push(counted(above.join(path), node.clone())?);
+                    }
                     Ok(())
                 })?;
                 continue;
@@ -109,7 +126,7 @@ pub(crate) fn matching(
                 let Some(child) = dir.child(name)? else { continue };
                 // A dangling symlink is copied as a symlink.
                 let target = child.link()?.and_then(|_| root.find(&child.path).ok().flatten());
-                found.push((above.join(name), target.unwrap_or(child)));
+                found.push(counted(above.join(name), target.unwrap_or(child))?);
             }
         }
         found.order_by(|one, two| one.0.cmp(&two.0));
@@ -121,5 +138,5 @@ pub(crate) fn matching(
 /// A here-document as a file.
 pub(crate) fn text(name: &str, content: &str, mtime: i64) -> Selection {
     let top = Entry::new(Kind::Text(content.as_bytes().to_vec()), (0, 0), mtime);
-    Selection { path: name.into(), top, below: Vec::new() }
+    Selection::single(name.into(), top)
 }

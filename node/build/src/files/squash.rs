@@ -2,6 +2,8 @@
 
 use std::ffi::OsString;
 
+use swarm_images::memory::Reservation;
+
 use super::archive::Archive;
 use super::entry::{Entry, Kind};
 use super::tree::TreeNode;
@@ -16,6 +18,7 @@ pub(crate) fn squash(
 ) -> Result<(), Error> {
     let mark = Entry::new(Kind::Text(Vec::new()), (0, 0), 0);
     let mut open = vec![(Some(base.clone()), top.clone(), whole.clone())];
+    let mut memory = Reservation::default();
     while let Some((base, top, whole)) = open.pop() {
         let mut names = top.names()?;
         names.extend(base.as_ref().map(TreeNode::names).transpose()?.into_iter().flatten());
@@ -24,7 +27,10 @@ pub(crate) fn squash(
             match (top.child(&name)?, whole.child(&name)?) {
                 (Some(changed), Some(node)) => {
                     node.entry()?.iter().try_for_each(|entry| archive.add(&node.path, entry))?;
-                    open.extend(node.is_directory().then_some((below, changed, node)));
+                    if node.is_directory() {
+                        memory.grow(3 * node.weight())?;
+                        open.push((below, changed, node));
+                    }
                 }
                 (_, None) if below.is_some() => {
                     let mut whiteout = OsString::from(".wh.");

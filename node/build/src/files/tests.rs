@@ -5,6 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use swarm_images::Root;
+use swarm_images::memory::{Memory, Reservation};
 use tempfile::TempDir;
 
 use super::*;
@@ -156,4 +157,30 @@ fn squashed_layers_have_the_changes_and_no_untouched_file() {
     let trees = [&["0"][..], &["2", "1"], &["2", "1", "0"]].map(|layers| tree(&home, layers));
     let names = packed(|archive| squash(archive, trees.each_ref()));
     assert_eq!(names, "a/ b/ d b/new b/.wh.old a/new");
+}
+
+#[test]
+fn the_files_that_a_step_keeps_count_as_the_memory_of_its_tenant() {
+    let names = Vec::from_iter((0..100).map(|it| format!("c/{it}/{}", "x".repeat(200))));
+    let home = home(&Vec::from_iter(names.iter().map(String::as_str)));
+    for name in &names {
+        fs::hard_link(home.path().join(name), home.path().join(format!("{name}y"))).unwrap();
+    }
+    let (root, _memory) = (tree(&home, &["c"]), Memory::limited().enter());
+    let select = || Selection::of(PathBuf::new(), &root, &Ignore::default());
+    let all = select().unwrap().unwrap();
+    let merge =
+        || Changes::new(&root, (0, 0), 0).merge(&all, Path::new("a"), &|it| Some(it.clone()));
+    let results = || {
+        let packed = pack_tree(&root, &mut Archive::new(&mut std::io::sink()));
+        [select().map(drop), merge(), matching(&root, "*/*", false, "").map(drop), packed]
+    };
+    let (mut others, mut room) = (Reservation::default(), Reservation::default());
+    room.grow(20_000).unwrap();
+    assert!(results().iter().all(Result::is_ok));
+    while others.grow(1000).is_ok() {}
+    drop(room);
+    for result in results() {
+        assert!(result.unwrap_err().to_string().contains("limit of 96 MiB"));
+    }
 }

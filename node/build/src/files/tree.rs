@@ -12,14 +12,17 @@ use std::sync::Arc;
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat, fgetxattr, fstat, major, minor, readlinkat};
 use rustix::io::Errno;
 use swarm_file::tree::{Attributes, open};
+use swarm_images::memory::Reservation;
 use tar::EntryType;
 
-use super::entry::{DiskFile, Entry, Kind, READ};
+use super::entry::{DiskFile, Entry, ITEM_BYTES, Kind, READ};
 use super::resolve::{check_depth, resolve};
 use crate::error::Error;
 
 /// The flags for reading metadata. They cause no side effects on devices and FIFOs.
 const STAT_ONLY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW);
+/// The memory of a name in a set, besides its text.
+const NAME_BYTES: usize = 64;
 
 /// A file or directory in a tree. A whole tree is represented by its root node.
 #[derive(Debug, Clone)]
@@ -58,6 +61,11 @@ impl TreeNode {
 
     pub(crate) fn is_directory(&self) -> bool {
         self.kind() == FileType::Directory
+    }
+
+    /// About the memory that it takes in a collection.
+    pub(super) fn weight(&self) -> usize {
+        ITEM_BYTES + self.path.as_os_str().len() + size_of_val(self.layers.as_slice())
     }
 
     /// The size of a regular file in bytes; 0 for other kinds. The file is not opened.
@@ -103,6 +111,14 @@ impl TreeNode {
     /// The names in this directory, from all of its layers. This includes the names of deleted files, for which
     /// [`TreeNode::child`] returns `None`.
     pub(super) fn names(&self) -> Result<BTreeSet<OsString>, Error> {
+        self.names_within(&mut Reservation::default())
+    }
+
+    /// Like [`Self::names`], for names that stay while others are read.
+    pub(super) fn names_within(
+        &self,
+        memory: &mut Reservation,
+    ) -> Result<BTreeSet<OsString>, Error> {
         let (mut names, failed) = (BTreeSet::new(), |why| Error::file("list", &self.path, why));
         for layer in self.layers.iter().filter(|_| self.is_directory()) {
             let dir = open(layer, &self.path, READ | OFlags::DIRECTORY).and_then(Dir::new);
@@ -113,7 +129,10 @@ impl TreeNode {
             for entry in dir.map_err(failed)? {
                 match entry.map_err(failed)?.file_name().to_bytes() {
                     b"." | b".." => {}
-                    name => drop(names.insert(OsStr::from_bytes(name).to_owned())),
+                    name => {
+                        memory.grow(NAME_BYTES + name.len())?;
+                        names.insert(OsStr::from_bytes(name).to_owned());
+                    }
                 }
             }
         }

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use swarm_images::memory::Reservation;
+
 use super::tree::TreeNode;
 use crate::error::Error;
 use crate::ignore::Ignore;
@@ -13,11 +15,15 @@ pub(super) type Visit<'a> = &'a mut dyn FnMut(&Path, &TreeNode) -> Result<(), Er
 /// excluded directory is visited only if a `!` pattern re-includes a file below that directory. Symlinks are
 /// not followed.
 pub(super) fn walk(start: &TreeNode, ignore: &Ignore, visit: Visit<'_>) -> Result<(), Error> {
+    let names_of = |dir: &TreeNode| {
+        let mut memory = Reservation::default();
+        dir.names_within(&mut memory).map(|names| (names.into_iter(), memory))
+    };
     // The open directories, each with the names that remain to be read. The first `visited` directories have
     // already been passed to `visit`.
-    let mut open = vec![(PathBuf::new(), start.clone(), start.names()?.into_iter())];
+    let mut open = vec![(PathBuf::new(), start.clone(), names_of(start)?)];
     let mut visited = 1;
-    while let Some((above, dir, names)) = open.last_mut() {
+    while let Some((above, dir, (names, _memory))) = open.last_mut() {
         let Some(name) = names.next() else {
             open.pop();
             visited = visited.min(open.len());
@@ -35,7 +41,7 @@ pub(super) fn walk(start: &TreeNode, ignore: &Ignore, visit: Visit<'_>) -> Resul
             visited = open.len() + usize::from(node.is_directory());
         }
         if node.is_directory() {
-            let names = node.names()?.into_iter();
+            let names = names_of(&node)?;
             open.push((path, node, names));
         }
     }

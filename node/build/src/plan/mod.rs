@@ -53,7 +53,8 @@ pub(crate) fn plan(
     let (planned, plan) = (BTreeMap::new(), Plan::default());
     let mut planner = Planner { file, options, bases, platform, global, planned, declared, plan };
     let (last, _scope) = planner.stage(target)?;
-    let Planner { mut plan, declared, .. } = planner;
+    let Planner { mut plan, declared, global, .. } = planner;
+    plan.bytes = global.spent.get();
     plan.stages[last].config.labels.extend(options.labels.clone());
     for (name, value) in &options.args {
         if globals::is_proxy(name) {

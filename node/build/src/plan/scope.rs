@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use swarm_images::ImageConfig;
+use swarm_images::memory::Memory;
 
 use crate::dockerfile::{Instruction, list, words};
 use crate::expand::Expander;
@@ -13,6 +14,8 @@ use crate::expand::Expander;
 const VARIABLES_MAX: usize = 512 << 10;
 /// Maximum size of all that a plan expands and copies. A short Dockerfile could otherwise exhaust the memory.
 const PLAN_MAX: usize = 128 << 20;
+/// The same for a tenant. 200 instructions with 100 variables take about 2 MiB.
+const TENANT_PLAN_MAX: usize = 16 << 20;
 /// The memory that a text takes in addition to its bytes.
 const TEXT_OVERHEAD: usize = 64;
 
@@ -42,8 +45,9 @@ impl Scope {
     ) -> Result<(), String> {
         let size: usize = texts.into_iter().map(|it| it.len() + TEXT_OVERHEAD).sum();
         self.spent.set(self.spent.get().saturating_add(size.saturating_mul(times)));
-        if self.spent.get() > PLAN_MAX {
-            return Err(format!("the instructions expand to more than {} MiB", PLAN_MAX >> 20));
+        let most = if Memory::current().is_limited() { TENANT_PLAN_MAX } else { PLAN_MAX };
+        if self.spent.get() > most {
+            return Err(format!("the instructions expand to more than {} MiB", most >> 20));
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ pub(crate) struct Plan {
     /// Proxy variables for `RUN`, such as `https_proxy`. They do not affect the cache.
     pub(crate) proxies: Vec<(String, String)>,
     pub(crate) warnings: Vec<String>,
+    /// About the memory that the plan takes.
+    pub(crate) bytes: usize,
 }
 
 impl Plan {

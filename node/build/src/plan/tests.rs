@@ -171,3 +171,12 @@ fn named_contexts_replace_images_and_stages() {
     assert_eq!(asked, ["b linux/amd64", "c linux/amd64", "d linux/amd64"]);
     assert_eq!(plan.base_image(), Some(0));
 }
+
+#[test]
+fn a_tenant_has_a_lower_limit_for_expansion() {
+    let text = format!("FROM a\nENV a={}\n{}", "x".repeat(100_000), "USER $a\n".repeat(100));
+    assert!(with(&text, &Options::default()).unwrap().0.bytes > 16 << 20);
+    let _memory = swarm_images::memory::Memory::limited().enter();
+    let error = with(&text, &Options::default()).unwrap_err().to_string();
+    assert!(error.contains("expand to more than 16 MiB"), "{error}");
+}

@@ -66,7 +66,7 @@ impl Images {
         created: Option<String>,
     ) -> Result<Digest, Error> {
         self.need_writes("import an image")?;
-        let mut lease = self.lease();
+        let (_memory, mut lease) = (self.memory().enter(), self.lease());
         let mut writer = self.blobs().writer()?;
         let mut kept = StoringReader { input: archive, writer: &mut writer };
         let read = digest_of(&mut kept);

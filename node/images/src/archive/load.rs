@@ -17,13 +17,23 @@ use tar::EntryType;
 use super::names::{SIGNATURES, clean, of_entry, subject_of};
 use crate::layer::inflate;
 use crate::manifest::{
-    DOCUMENT_MAX, Descriptor, Index, Manifest, OCI_CONFIG, OCI_MANIFEST, absent,
+    DOCUMENT_MAX, Descriptor, Index, Manifest, OCI_CONFIG, OCI_MANIFEST, absent, check_weight,
+    weight,
 };
+use crate::memory::{Memory, Reservation};
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, Images, Reference};
 
 /// Maximum number of files in an archive.
 const FILES_MAX: usize = 100_000;
+/// Maximum size of their names and of the targets of their links. A real name has less than 80 bytes.
+const NAMES_MAX: usize = 16 << 20;
+/// Both limits for a tenant, which loads several archives at once.
+const TENANT_MAX: (usize, usize) = (10_000, 2 << 20);
+/// The memory that a file takes besides its name, with its lease.
+const FILE_BYTES: usize = 320;
+/// A list becomes its entries, their manifests, and the JSON of these.
+const LIST_COPIES: usize = 4;
 /// The list of images in an OCI layout.
 const OCI_LIST: &str = "index.json";
 /// The list of images that `docker save` writes.
@@ -55,6 +65,10 @@ struct Received {
     /// copies.
     links: BTreeMap<PathBuf, PathBuf>,
     lists: BTreeMap<&'static str, Vec<u8>>,
+    /// The number of files and links so far, and the size of their names.
+    count: usize,
+    name_bytes: usize,
+    memory: Reservation,
 }
 
 /// An entry of [`DOCKER_LIST`].
@@ -84,7 +98,7 @@ impl Images {
     /// the files of only one platform. After an error, no image gets a name.
     pub fn load(&self, archive: impl Read + Send) -> Result<Vec<Loaded>, Error> {
         self.need_writes("load images")?;
-        let mut lease = self.lease();
+        let (_memory, mut lease) = (self.memory().enter(), self.lease());
         let received = match self.receive(archive, &mut lease) {
             // The parts that have arrived would keep the quota full.
             Err(Error::OverQuota) => {
@@ -127,9 +141,6 @@ impl Images {
         let mut received = Received::default();
         while let Some(member) = members.advance().map_err(damaged)? {
             let path = clean(Path::new(OsStr::from_bytes(&member.path)));
-            if received.files.len() + received.links.len() > FILES_MAX {
-                return Err(none(format!("it has more than {FILES_MAX} files")));
-            }
             let target = Path::new(OsStr::from_bytes(&member.link));
             match member.kind {
                 EntryType::Regular | EntryType::Continuous if !member.is_sparse => {
@@ -137,11 +148,9 @@ impl Images {
                 }
                 EntryType::Symlink => {
                     let target = clean(&path.parent().unwrap_or(Path::new("")).join(target));
-                    received.links.insert(path, target);
+                    received.link(path, target)?;
                 }
-                EntryType::Link => {
-                    received.links.insert(path, clean(target));
-                }
+                EntryType::Link => received.link(path, clean(target))?,
                 _ => {}
             }
         }
@@ -163,6 +172,8 @@ impl Images {
             }
             let mut bytes = Vec::new();
             content.read_to_end(&mut bytes).map_err(damaged)?;
+            check_weight(&bytes).map_err(|why| none(format!("its {list} is too large: {why}")))?;
+            received.memory.grow(LIST_COPIES * weight(&bytes)).map_err(none)?;
             received.lists.insert(list, bytes);
             return Ok(());
         }
@@ -172,6 +183,7 @@ impl Images {
         if expected.is_none() && ending != "json" && ending != "tar" {
             return Ok(());
         }
+        received.count(path.capacity())?;
         if let Some(digest) = expected {
             lease.add(digest);
             if self.blobs().size(digest) == Some(size) {
@@ -262,7 +274,7 @@ impl Images {
     /// Whether a manifest or an index has a layer with files. The layers of signatures are JSON. The tag does not
     /// tell them apart, since an image may be tagged `sha256-HEX`, too.
     fn has_files(&self, digest: Digest) -> bool {
-        let mut layers = self.manifests(digest).into_iter().flat_map(|it| it.1.layers);
+        let mut layers = self.manifests(digest).flat_map(|it| it.1.layers);
         layers.any(|it| !it.media_type.ends_with("json"))
     }
 }
@@ -274,6 +286,27 @@ impl Stored {
 }
 
 impl Received {
+    /// Counts a file or link that is kept with `name_bytes` of names.
+    fn count(&mut self, name_bytes: usize) -> Result<(), Error> {
+        (self.count, self.name_bytes) = (self.count + 1, self.name_bytes + name_bytes);
+        let (files_max, names_max) =
+            if Memory::current().is_limited() { TENANT_MAX } else { (FILES_MAX, NAMES_MAX) };
+        if self.count > files_max {
+            return Err(none(format!("it has more than {files_max} files")));
+        }
+        if self.name_bytes > names_max {
+            let most = names_max >> 20;
+            return Err(none(format!("the names of its files are over the limit of {most} MiB")));
+        }
+        self.memory.grow(FILE_BYTES + name_bytes).map_err(none)
+    }
+
+    fn link(&mut self, path: PathBuf, target: PathBuf) -> Result<(), Error> {
+        self.count(path.capacity() + target.capacity())?;
+        self.links.insert(path, target);
+        Ok(())
+    }
+
     /// The file at `path`. If `path` is a link, returns its target, but follows no further links.
     fn find(&self, path: &Path) -> Result<Stored, Error> {
         let path = clean(path);

@@ -81,6 +81,11 @@ impl Draft {
         Ok(Self { platform, config, author, layers, created, history, commit: None })
     }
 
+    /// About the memory that a copy takes.
+    pub fn weight(&self) -> usize {
+        crate::weight(&self.write())
+    }
+
     /// The image's configuration as JSON.
     pub(super) fn write(&self) -> Vec<u8> {
         let diff_ids = self.layers.iter().map(|layer| layer.diff_id).collect();

@@ -4,7 +4,7 @@
 //! layers. The unpacked content of such a layer depends on the lower layers, so that content cannot be shared with
 //! other images.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::path::{Component, Path, PathBuf};
@@ -17,15 +17,11 @@ use rustix::fs::{
 use rustix::io::Errno;
 use swarm_file::tree::{Attributes, DEPTH_MAX, open};
 
-use super::lower_layers::{Found, LowerLayers, OPAQUE};
+use super::lower_layers::{Found, LowerLayers, OPAQUE, is_opaque};
 use crate::Error;
 
 /// Maximum number of links in the path of a directory, as in the kernel.
 const LINKS_MAX: usize = 40;
-
-/// Maximum total size of the paths of opaque directories, which hide the content of the lower layers. These paths
-/// are kept in memory until the layer is complete.
-const PATHS_MAX: usize = 64 << 20;
 
 /// An open directory of the layer. New entries change the directory's modification time, so dropping this value
 /// restores the intended time.
@@ -67,9 +63,8 @@ pub(super) struct Directories {
     has_whiteouts: bool,
     /// The last lookup. Archives usually list their members directory by directory, so the result is often reused.
     last: Option<(PathBuf, Rc<Directory>)>,
-    opaque: BTreeSet<PathBuf>,
-    /// Size of the paths in `opaque`.
-    kept: usize,
+    /// Whether a directory of this layer hides the content of the lower layers.
+    has_opaque: bool,
     depends: bool,
     /// Number of missing parent directories that were created, and not yet counted.
     pub(super) created: usize,
@@ -94,9 +89,9 @@ impl Directories {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root =
             rustix::fs::open(base, flags, Mode::empty()).map_err(Error::errno("open", base))?;
-        let (last, opaque, depends) = (None, BTreeSet::new(), false);
+        let (last, has_opaque, depends) = (None, false, false);
         let base = base.to_owned();
-        Ok(Self { base, root, below, has_whiteouts, last, opaque, kept: 0, depends, created: 0 })
+        Ok(Self { base, root, below, has_whiteouts, last, has_opaque, depends, created: 0 })
     }
 
     /// Whether the content depends on the layers below.
@@ -138,25 +133,22 @@ impl Directories {
     }
 
     /// Hides the content of the lower layers in a directory.
-    ///
-    /// # Errors
-    /// [`Errno::NOBUFS`] if the paths of all opaque directories take too much memory.
     pub(super) fn hide(&mut self, place: &Path) -> Result<(), Errno> {
-        self.kept += place.as_os_str().len() + size_of::<PathBuf>();
-        if self.kept > PATHS_MAX {
-            return Err(Errno::NOBUFS);
-        }
         let dir = open(&self.root, place, OFlags::RDONLY | OFlags::DIRECTORY)?;
         fsetxattr(dir, OPAQUE, b"y", XattrFlags::empty())?;
-        self.opaque.insert(place.to_owned());
+        self.has_opaque = true;
         Ok(())
     }
 
     /// The entry at `path` in the lower layers. Only the last component of `path` may be a link.
     pub(super) fn below(&mut self, path: &Path) -> Result<Option<Found>, Errno> {
         self.depends = true;
-        if path.ancestors().any(|above| self.opaque.contains(above)) {
-            return Ok(None);
+        for above in path.ancestors().filter(|_| self.has_opaque) {
+            match is_opaque(&self.root, above) {
+                Ok(true) => return Ok(None),
+                Ok(false) | Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {}
+                Err(error) => return Err(error),
+            }
         }
         self.below.find(path)
     }
@@ -238,17 +230,4 @@ fn names(path: &Path) -> impl Iterator<Item = OsString> {
         Component::ParentDir => Some("..".into()),
         Component::RootDir | Component::CurDir | Component::Prefix(_) => None,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_paths_of_emptied_directories_are_limited() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut places = Directories::new(dir.path(), LowerLayers::default(), true).unwrap();
-        places.kept = PATHS_MAX;
-        assert_eq!(places.hide(Path::new("a")), Err(Errno::NOBUFS));
-    }
 }

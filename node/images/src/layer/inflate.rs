@@ -4,7 +4,9 @@ use std::io::{self, BufReader, Cursor, Read};
 
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use ruzstd::decoding::{BlockDecodingStrategy, DEFAULT_MAX_WINDOW_SIZE, FrameDecoder};
+
+use crate::memory::{Memory, Reservation};
 
 /// Number of bytes that are needed to recognize the format.
 const HEAD: usize = 6;
@@ -17,6 +19,8 @@ const XZ: &[u8] = &[0xfd, b'7', b'z', b'X', b'Z', 0];
 const BZIP2: &[u8] = b"BZh";
 /// Size of the buffer for compressed input.
 const BUFFER: usize = 64 << 10;
+/// The largest zstd window of a tenant. Levels up to 19 use at most 8 MiB.
+const TENANT_WINDOW_MAX: u64 = 32 << 20;
 
 /// Returns a reader that decompresses `input`, which may be gzip, zstd or uncompressed.
 ///
@@ -68,19 +72,58 @@ struct Frames<R> {
     decoder: FrameDecoder,
     input: BufReader<R>,
     is_open: bool,
+    window_max: u64,
+    /// Twice the largest window so far, which the decoder's buffer takes.
+    memory: Reservation,
+}
+
+/// A reader that keeps a copy of what it reads.
+struct Recording<'a, R>(&'a mut R, &'a mut Vec<u8>);
+
+impl<R: Read> Read for Recording<'_, R> {
+    fn read(&mut self, part: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(part)?;
+        self.1.extend_from_slice(&part[..count]);
+        Ok(count)
+    }
 }
 
 impl<R: Read> Frames<R> {
     fn new(input: BufReader<R>) -> Self {
-        Self { decoder: FrameDecoder::new(), input, is_open: false }
+        let is_limited = Memory::current().is_limited();
+        let window_max = if is_limited { TENANT_WINDOW_MAX } else { DEFAULT_MAX_WINDOW_SIZE };
+        // The decoder tells the size of a window only when it refuses the frame.
+        let mut decoder = FrameDecoder::new();
+        decoder.set_max_window_size(0);
+        Self { decoder, input, is_open: false, window_max, memory: Reservation::default() }
+    }
+
+    /// Reserves the memory for a larger window.
+    fn widen(&mut self, window: u64) -> io::Result<()> {
+        if window > self.window_max {
+            return Err(io::Error::other(format!(
+                "its zstd window is over the limit of {} MiB: compress it without --long and --ultra",
+                self.window_max >> 20
+            )));
+        }
+        let more = 2 * (window - self.decoder.max_window_size());
+        self.memory.wait_for(usize::try_from(more).map_err(io::Error::other)?)?;
+        self.decoder.set_max_window_size(window);
+        Ok(())
     }
 
     /// Starts the next frame that has content; returns whether there is one.
     fn next(&mut self) -> io::Result<bool> {
         use std::io::BufRead as _;
         while !self.input.fill_buf()?.is_empty() {
-            match self.decoder.reset(&mut self.input) {
+            let mut header = Vec::new();
+            match self.decoder.reset(Recording(&mut self.input, &mut header)) {
                 Ok(()) => return Ok(true),
+                Err(FrameDecoderError::WindowSizeTooBig { requested, .. }) => {
+                    self.widen(requested)?;
+                    self.decoder.reset(header.as_slice()).map_err(io::Error::other)?;
+                    return Ok(true);
+                }
                 Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
                     length,
                     ..

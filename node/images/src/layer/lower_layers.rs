@@ -92,7 +92,7 @@ impl LowerLayers {
     }
 }
 
-fn is_opaque(layer: &OwnedFd, path: &Path) -> Result<bool, Errno> {
+pub(super) fn is_opaque(layer: &OwnedFd, path: &Path) -> Result<bool, Errno> {
     let dir = open(layer, path, OFlags::RDONLY | OFlags::DIRECTORY)?;
     let mut value = [0; 8];
     match fgetxattr(dir, OPAQUE, &mut value[..]) {

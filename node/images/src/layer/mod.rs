@@ -23,6 +23,7 @@ use swarm_file::archive::Members;
 
 use self::tree::{Form, Tree};
 use crate::digest::Hasher;
+use crate::memory::Memory;
 use crate::{Digest, Error};
 
 pub(crate) use checksum::{set_sum, sum};
@@ -56,7 +57,11 @@ pub(crate) fn unpack(
     let (written, found, read) = thread::scope(|scope| {
         let (to_tree, parts) = sync_channel(PARTS);
         let (to_hasher, hashed) = sync_channel(PARTS);
-        let reader = scope.spawn(move || spread(blob, &to_tree, &to_hasher));
+        let memory = Memory::current();
+        let reader = scope.spawn(move || {
+            let _memory = memory.enter();
+            spread(blob, &to_tree, &to_hasher)
+        });
         let hasher = scope.spawn(move || digest(&hashed));
         let mut members = Members::of_layer(Parts { parts, part: Part::default(), at: 0 });
         let written = tree.write(&mut members);

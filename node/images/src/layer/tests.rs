@@ -392,6 +392,23 @@ fn a_checksum_at_the_end_is_compared() {
 }
 
 #[test]
+fn the_zstd_windows_of_a_tenant_count_as_its_memory() {
+    // A frame with one raw block, and a window of 2 to the power of `bits`.
+    let frame = |bits: u8| [0x28, 0xb5, 0x2f, 0xfd, 0, (bits - 10) << 3, 9, 0, 0, b'x'];
+    let read = |bits| io::read_to_string(inflate(&frame(bits)[..]).unwrap());
+    assert_eq!(read(27).unwrap(), "x");
+    let _memory = Memory::limited().enter();
+    assert!(read(26).unwrap_err().to_string().contains("limit of 32 MiB"));
+    let frames = [frame(20), frame(25), frame(21)].concat();
+    let mut open = inflate(frames.as_slice()).unwrap();
+    assert_eq!(io::read_to_string(&mut open).unwrap(), "xxx");
+    let grow = |mib: usize| crate::memory::Reservation::default().grow(mib << 20).is_ok();
+    assert!(grow(32) && !grow(33));
+    drop(open);
+    assert!(grow(96));
+}
+
+#[test]
 fn zstd_is_read_frame_by_frame() {
     let level = ruzstd::encoding::CompressionLevel::Fastest;
     let frame = |text: &str| ruzstd::encoding::compress_to_vec(text.as_bytes(), level);

@@ -138,9 +138,6 @@ impl Tree {
     fn failed(&self, shown: &Path, error: Errno) -> Error {
         match error {
             Errno::NAMETOOLONG => self.refused(shown, "its name is too long for this file system"),
-            Errno::NOBUFS => {
-                self.refused(shown, "the names of emptied directories take more than 64 MiB")
-            }
             Errno::PERM => self.refused(
                 shown,
                 "the system does not permit it: this needs root, and a data directory on a file system such \

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use swarm_file::DiskReserve;
 
 use crate::digest::Hasher;
-use crate::manifest::DOCUMENT_MAX;
+use crate::manifest::{DOCUMENT_MAX, check_weight};
 use crate::{Digest, Error};
 
 /// The prefix of partial files that cannot be resumed after a restart.
@@ -115,6 +115,7 @@ impl Blobs {
             return Err(Error::BadDocument { what, digest, why });
         }
         if Digest::of(&bytes) == digest {
+            check_weight(&bytes).map_err(|why| Error::BadDocument { what, digest, why })?;
             return Ok(bytes);
         }
         let path = self.path(digest);

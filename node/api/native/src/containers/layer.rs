@@ -7,6 +7,7 @@ use swarm_access::resources::{CREATE, IMAGES};
 use swarm_build::{Commit, ContainerFiles, Error};
 use swarm_images::{Images, Reference};
 use swarm_runtime::blocking::Blocking;
+use swarm_runtime::process::allocator::Allocator;
 use tokio::sync::oneshot;
 
 use super::target::Target;
@@ -45,7 +46,10 @@ where
         let image = images.image(images.find(&name.parse()?)?)?;
         let layer = local.layer(service.id).map_err(Error::Failed)?;
         let mounts = runtime.program().mounts.iter().map(|it| it.target.clone()).collect();
-        work(&ContainerFiles { image, layer: layer.as_ref().map(|it| it.path()), mounts }, images)
+        let files = ContainerFiles { image, layer: layer.as_ref().map(|it| it.path()), mounts };
+        let (_memory, done) = (images.memory().enter(), work(&files, images));
+        Allocator::trim();
+        done
     })
 }
 

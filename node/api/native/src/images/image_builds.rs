@@ -7,11 +7,10 @@ use swarm_build::{Caller, Error, Event, Supply};
 use swarm_distribution::{NodeImages, SIGNATURE_PATIENCE, not_provided};
 use swarm_images::{Digest, Platform, Reference, keys_for};
 use swarm_model::tenant::TrustRules;
-use swarm_runtime::blocking::Blocking;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
-use super::image_names::images;
+use super::image_names::{images, transferring};
 use crate::errors::ApiError;
 use crate::serving::answer::Lines;
 use crate::serving::archives::BodyReader;
@@ -29,13 +28,13 @@ const LINES: usize = 256;
     responses((status = 200, description = "progress; the last line is the image, or an error",
             body = Event, content_type = "application/x-ndjson"))))]
 pub(crate) async fn build(api: &Call, context: Body) -> Result<Lines<Event>, ApiError> {
-    let mut body = BodyReader::new(context, &api.tasks);
     let images = images(api)?;
     images.builder().recover().await;
-    let _permit = images.transfer_permit().await;
-    let own = images.clone();
-    let received =
-        Blocking::Threads.run(move || own.builder().receive(&mut body)).await.map_err(failed)?;
+    let (own, tasks) = (images.clone(), api.tasks.clone());
+    let receive = move |_: &swarm_images::Images| {
+        own.builder().receive(&mut BodyReader::new(context, &tasks)).map_err(failed)
+    };
+    let received = transferring(api, receive).await?;
     let ((events, progress), (end, ended)) = (mpsc::channel(LINES), oneshot::channel());
     let cancel = api.ending.child_token();
     // The response owns this guard, so the build is cancelled when the client disconnects.

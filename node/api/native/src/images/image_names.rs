@@ -5,6 +5,7 @@ use swarm_distribution::NodeImages;
 use swarm_images::{Error, Images, Reference};
 use swarm_model::namespace::Namespace;
 use swarm_runtime::blocking::Blocking;
+use swarm_runtime::process::allocator::Allocator;
 
 use crate::errors::ApiError;
 use crate::state::Api;
@@ -35,6 +36,24 @@ pub(crate) async fn with_images<T: Send + 'static>(
 ) -> Result<T, ApiError> {
     let images = images(api)?.here().clone();
     Blocking::Threads.run(move || work(&images)).await
+}
+
+/// Like [`with_images`], as one of a tenant's transfers. `work` goes on if the client leaves, so it owns the
+/// permit. Its memory returns to the kernel.
+///
+/// # Errors
+/// The error of `work`.
+pub(crate) async fn transferring<T: Send + 'static>(
+    api: &Api,
+    work: impl FnOnce(&Images) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let permit = images(api)?.transfer_permit().await;
+    let whole = move |images: &Images| {
+        let (_permit, done) = (permit, work(images));
+        Allocator::trim();
+        done
+    };
+    with_images(api, whole).await
 }
 
 /// The image that `text` refers to. `text` is a name, an id, or the first digits of an id. An id is converted to a

@@ -11,7 +11,7 @@ use swarm_images::{
 };
 use tokio::sync::mpsc;
 
-use super::image_names::{failed, images, named, with_images};
+use super::image_names::{failed, images, named, transferring, with_images};
 use super::registries::credentials;
 use super::registry_access::Access;
 use crate::errors::ApiError;
@@ -141,9 +141,11 @@ fn report(lines: mpsc::Sender<Result<ImageLine, ApiError>>) -> Report {
         content_type = "application/x-tar"),
     responses((status = 200, description = "the images", body = [ImageName]))))]
 pub(crate) async fn load(api: &Call, archive: Body) -> Result<Vec<ImageName>, ApiError> {
-    let _permit = images(api)?.transfer_permit().await;
-    let archive = BodyReader::new(archive, &api.tasks);
-    let loaded = with_images(api, move |images| images.load(archive).map_err(failed)).await?;
+    let tasks = api.tasks.clone();
+    let load = move |images: &swarm_images::Images| {
+        images.load(BodyReader::new(archive, &tasks)).map_err(failed)
+    };
+    let loaded = transferring(api, load).await?;
     let loaded = loaded.iter().map(|loaded| image(loaded.name.as_ref(), loaded.digest));
     Ok(loaded.collect::<Vec<_>>())
 }
@@ -165,13 +167,13 @@ pub(crate) async fn import(
 ) -> Result<ImageName, ApiError> {
     let name = parse(name)?;
     let created = is_dated.then(|| api.backend.now().to_string());
-    let _permit = images(api)?.transfer_permit().await;
-    let archive = BodyReader::new(archive, &api.tasks);
+    let tasks = api.tasks.clone();
     let import = move |images: &swarm_images::Images| {
+        let archive = BodyReader::new(archive, &tasks);
         let digest = images.import_at(archive, &name, config, created).map_err(failed)?;
         Ok(image(Some(&name), digest))
     };
-    with_images(api, import).await
+    transferring(api, import).await
 }
 
 /// Returns images of this node as an archive, which `load` and Docker can read.
