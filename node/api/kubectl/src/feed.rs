@@ -201,15 +201,26 @@ impl Feed {
         revision: u64,
         keys: (Bound<&str>, Bound<&str>),
     ) -> Option<Vec<Arc<Item>>> {
+        self.first_items_at(revision, keys, usize::MAX)
+    }
+
+    /// The first `most` of [`Self::items_at`].
+    pub(crate) fn first_items_at(
+        &self,
+        revision: u64,
+        keys: (Bound<&str>, Bound<&str>),
+        most: usize,
+    ) -> Option<Vec<Arc<Item>>> {
         let mut undone = BTreeMap::<&str, _>::new();
         for change in self.since(revision)?.rev() {
             undone.insert(&change.old.as_ref().or(change.new.as_ref())?.key, change.old.as_ref());
         }
         let kept = self.items.range::<str, _>(keys).filter(|it| !undone.contains_key(&**it.0));
-        let mut all: Vec<Arc<Item>> = kept.map(|it| it.1.clone()).collect();
+        let mut all: Vec<Arc<Item>> = kept.take(most).map(|it| it.1.clone()).collect();
         if !undone.is_empty() {
             all.extend(undone.range::<&str, _>(keys).filter_map(|it| it.1.cloned()));
             all.order_by(|one, other| one.key.cmp(&other.key));
+            all.truncate(most);
         }
         Some(all)
     }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, stream};
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_native::Reading;
@@ -143,17 +143,17 @@ async fn list(
     let may_fail = items.iter().any(|it| output.may_fail(&it.0));
     let mut list = List { output, start: Some(start), items: items.into_iter() };
     // A failure has to be known before the status is sent.
-    let mut ready = Vec::new();
+    let mut whole = String::new();
     while may_fail && let Some(piece) = list.next().await? {
-        ready.push(piece);
+        whole += &piece;
     }
     let warning = list.output.warning.take();
-    let rest =
-        stream::unfold(list, |mut list| async { Some((list.next().await.ok()??, list)) }.boxed());
-    Ok(reply::warned(
-        reply::stream("application/json", stream::iter(ready).chain(rest)),
-        warning.as_slice(),
-    ))
+    let next = |mut list: List| async { Some((list.next().await.ok()??, list)) }.boxed();
+    let reply = match may_fail {
+        true => reply::document(StatusCode::OK, whole),
+        false => reply::stream("application/json", stream::unfold(list, next)),
+    };
+    Ok(reply::warned(reply, warning.as_slice()))
 }
 
 /// The unsent part of a list.

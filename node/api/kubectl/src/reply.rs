@@ -108,7 +108,8 @@ pub(crate) fn json(code: StatusCode, value: &Value) -> Reply {
     document(code, serde_json::to_string(value).unwrap_or_default())
 }
 
-fn document(code: StatusCode, text: String) -> Reply {
+/// A JSON document that is already serialized.
+pub(crate) fn document(code: StatusCode, text: String) -> Reply {
     let body = Full::from(text).map_err(|never| match never {});
     let mut reply = typed("application/json", body.boxed_unsync());
     *reply.status_mut() = code;

@@ -2,7 +2,8 @@
 //! its client reads. A slow client therefore delays nobody, and gets 410 once the feed has dropped its position.
 
 use std::collections::VecDeque;
-use std::ops::Bound::{Included, Unbounded};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -20,6 +21,10 @@ use crate::resource::Target;
 
 /// The time between two bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
+/// The most changes and bytes that a watch takes from its feed at once. They stay in memory while the client does
+/// not read, even if the feed drops them.
+const BATCH: usize = 256;
+const BATCH_BYTES: usize = 128 << 10;
 
 /// The state of a running watch.
 struct Watch {
@@ -29,6 +34,10 @@ struct Watch {
     wants_bookmarks: bool,
     /// The changes up to this revision were sent, or are in `pending`.
     revision: u64,
+    /// The same for this many changes of the next revision.
+    taken: usize,
+    /// The key after which the objects of `revision` are still to be listed.
+    listed: Option<Arc<str>>,
     pending: VecDeque<Change>,
     /// The version of the last event.
     sent: u64,
@@ -55,13 +64,11 @@ pub(crate) async fn start(
     let since = Some(since).filter(|it| *it > 0 && !call.is("sendInitialEvents"));
     let feed = Subscription::open(&call.node, target, since).await?;
     let lists = call.is("sendInitialEvents") || call.get("sendInitialEvents").is_empty();
-    let keys = filter.only_key().map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
-    let start = feed.read(|entry, view| match (since, view.revision.0) {
-        (Some(since), now) => Some((resumption(entry, &filter, since, now), Vec::new())),
-        (None, now) if lists => Some((now, entry.feed.items_at(now, keys)?)),
-        (None, now) => Some((now, Vec::new())),
+    let revision = feed.read(|entry, view| {
+        let now = view.revision.0;
+        Some(since.map_or(now, |since| resumption(entry, &filter, since, now)))
     });
-    let (revision, items) = start.unwrap_or_default();
+    let revision = revision.unwrap_or_default();
     let wants_bookmarks = call.is("allowWatchBookmarks");
     let end = || json!({"annotations": {"k8s.io/initial-events-end": "true"}});
     let watch = Watch {
@@ -70,10 +77,9 @@ pub(crate) async fn start(
         output,
         wants_bookmarks,
         revision,
-        pending: items
-            .into_iter()
-            .map(|it| Change { old: None, revision: it.version, new: Some(it) })
-            .collect(),
+        taken: 0,
+        listed: (lists && since.is_none()).then(Arc::default),
+        pending: VecDeque::new(),
         sent: revision,
         bookmark: (call.is("sendInitialEvents") && wants_bookmarks).then(end),
         next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
@@ -116,6 +122,19 @@ fn event(filter: &Filter, change: &Change) -> Option<(&'static str, Versioned)> 
     Some((what, (item.clone(), change.revision)))
 }
 
+/// The first of `changes` that a watch may hold; at least one.
+fn batch(changes: impl Iterator<Item = Change>) -> VecDeque<Change> {
+    let (mut batch, mut bytes) = (VecDeque::new(), 0);
+    for change in changes.take(BATCH) {
+        bytes += change.old.iter().chain(&change.new).map(|it| it.bytes()).sum::<usize>();
+        if bytes > BATCH_BYTES && !batch.is_empty() {
+            break;
+        }
+        batch.push_back(change);
+    }
+    batch
+}
+
 fn line(what: &str, object: &Value) -> String {
     format!("{{\"type\":\"{what}\",\"object\":{object}}}\n")
 }
@@ -129,6 +148,8 @@ impl Watch {
                     lines if lines.is_empty() => tokio::task::coop::consume_budget().await,
                     lines => return Ok(Some(lines)),
                 }
+            } else if let Some(after) = self.listed.take() {
+                self.list(&after)?;
             } else if let Some(mut metadata) = self.bookmark.take() {
                 self.mark_border(self.revision);
                 metadata["resourceVersion"] = self.revision.to_string().into();
@@ -178,20 +199,43 @@ impl Watch {
         Ok(lines)
     }
 
-    /// Takes the changes of the next revision from the feed, or waits for one.
+    fn expired(&self) -> Error {
+        Error::new(StatusCode::GONE, format!("too old resource version: {}", self.revision))
+    }
+
+    /// Takes the next objects that existed at the start of the watch.
+    fn list(&mut self, after: &str) -> Result<(), Error> {
+        let only = self.filter.only_key();
+        let keys = only.map_or((Excluded(after), Unbounded), |it| (Included(it), Included(it)));
+        let items = self.feed.read(|it, _| it.feed.first_items_at(self.revision, keys, BATCH));
+        let added = items.ok_or_else(|| self.expired())?.into_iter();
+        self.pending =
+            batch(added.map(|it| Change { old: None, revision: it.version, new: Some(it) }));
+        let last = self.pending.back().filter(|_| only.is_none());
+        self.listed = last.and_then(|it| Some(it.new.as_ref()?.key.clone()));
+        Ok(())
+    }
+
+    /// Takes changes of the next revision from the feed, or waits for one.
     async fn advance(&mut self) -> Result<(), Error> {
-        let since = self.revision;
-        let taken = self.feed.read(|entry, view| {
-            let mut changes =
-                entry.feed.since(since).filter(|_| since <= view.revision.0)?.peekable();
-            let revision = changes.peek().map_or(view.revision.0, |it| it.revision);
-            let changes: VecDeque<Change> =
-                changes.take_while(|it| it.revision == revision).cloned().collect();
+        let (since, taken) = (self.revision, self.taken);
+        let next = self.feed.read(|entry, view| {
+            let rest = || Some(entry.feed.since(since)?.skip(taken));
+            let first = rest().filter(|_| since <= view.revision.0)?.next();
+            let revision = first.map_or(view.revision.0, |it| it.revision);
+            let changes = batch(rest()?.take_while(|it| it.revision == revision).cloned());
+            let is_whole = rest()?.nth(changes.len()).is_none_or(|it| it.revision > revision);
             let is_redefined = changes.is_empty() && !self.output.resource.is_current(view);
-            Some((revision, changes, is_redefined))
+            Some((is_whole.then_some(revision), changes, is_redefined))
         });
-        let expired = || Error::new(StatusCode::GONE, format!("too old resource version: {since}"));
-        (self.revision, self.pending, self.is_over) = taken.ok_or_else(expired)?;
+        let revision;
+        (revision, self.pending, self.is_over) = next.ok_or_else(|| self.expired())?;
+        // Neither a bookmark nor the end may come between the events of a revision.
+        let Some(revision) = revision else {
+            self.taken += self.pending.len();
+            return Ok(());
+        };
+        (self.revision, self.taken) = (revision, 0);
         let (now, until) = (Instant::now(), self.next_bookmark.min(self.deadline));
         if now >= until {
             self.bookmark = self.wants_bookmarks.then(|| json!({}));

@@ -1,17 +1,12 @@
-//! Counts the bodies of requests and responses. Archives are streams, and are not held in memory.
+//! Counts the bodies of requests. Archives are streams, and are not held in memory.
 
-use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, stream};
 use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Frame, SizeHint};
+use hyper::body::Body as _;
 use swarm_manifest::weight::Weight;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -125,72 +120,4 @@ async fn collect_counted(
         yield_now().await;
     }
     Ok(whole)
-}
-
-impl Budget {
-    /// Counts the time for each piece of a stream, and the memory of a large document until it is sent. Only a
-    /// read can be refused this late.
-    pub(crate) fn respond(self: Arc<Self>, is_read: bool, response: Response) -> Response {
-        let Some(share) = self.limited.clone() else { return response };
-        match response.body().size_hint().exact() {
-            Some(size) if size <= FREE_BYTES as u64 => response,
-            Some(_) => match self.check_unsent() {
-                Err(error) if is_read => error.into_response(),
-                Ok(()) | Err(_) => response.map(|body| Body::new(Document { body, share })),
-            },
-            None => response.map(|body| {
-                let next = move |rest: axum::body::BodyDataStream| {
-                    let piece = self.clone().run(rest.into_future().boxed());
-                    piece.map(|(piece, rest)| Some((piece?, rest)))
-                };
-                Body::from_stream(stream::unfold(body.into_data_stream(), next))
-            }),
-        }
-    }
-}
-
-/// A body whose bytes count as unsent.
-struct Document {
-    body: Body,
-    share: Arc<Share>,
-}
-
-impl hyper::body::Body for Document {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
-        let count = |bytes: Bytes| {
-            for unsent in &self.share.unsent {
-                unsent.fetch_add(bytes.len(), Relaxed);
-            }
-            Bytes::from_owner(Unsent(bytes, self.share.clone()))
-        };
-        polled.map_ok(|frame| frame.map_data(count))
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// The connection drops this when it has written the bytes.
-struct Unsent(Bytes, Arc<Share>);
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl Drop for Unsent {
-    fn drop(&mut self) {
-        for unsent in &self.1.unsent {
-            unsent.fetch_sub(self.0.len(), Relaxed);
-        }
-    }
 }

@@ -7,10 +7,13 @@
 mod bodies;
 mod limit;
 mod request;
+mod responses;
 mod sessions;
 mod shares;
 
 pub(crate) use bodies::receive;
 pub(crate) use limit::Limit;
-pub(crate) use request::{Budget, adopt, check, compute, reserve, search_turn, step_aside, waited};
+pub(crate) use request::{
+    Budget, adopt, check, compute, exclusively, reserve, search_turn, step_aside, waited,
+};
 pub(crate) use sessions::SessionPermit;

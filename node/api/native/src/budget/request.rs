@@ -149,6 +149,10 @@ impl Budget {
         ApiError::too_many(format!("{party} has reached the limit of {limit}: try again"))
     }
 
+    fn lacks_memory(&self, share: &Share) -> ApiError {
+        self.crowded(&format!("{} MiB of memory for open requests", share.memory.size >> 10))
+    }
+
     pub(super) fn check_unsent(&self) -> Result<(), ApiError> {
         match self.limited.as_ref().is_some_and(|it| it.is_congested()) {
             true => Err(self.crowded(&format!("{} MiB of unread responses", UNSENT_MAX >> 20))),
@@ -157,26 +161,22 @@ impl Budget {
     }
 
     async fn reserve(&self, more: Weight, patience: Duration) -> Result<(), ApiError> {
-        let weight = {
+        let (weight, old) = {
             let mut held = lock(&self.held);
+            let old = std::mem::take(&mut held.memory);
             held.weight += more.bytes();
             held.is_large |= held.weight > LARGE.0;
             if held.weight <= if self.limited.is_some() { FREE_BYTES } else { INLINE_BYTES } {
                 return Ok(());
             }
-            // Two requests that each hold a part and wait for more would wait for each other.
-            held.memory = Permit::default();
-            held.weight
+            (held.weight, old)
         };
         let (share, is_limited) = (self.share(), self.limited.is_some());
-        let memory = self.queued(share.take(&share.memory, (COPIES * weight) >> 10));
+        let memory = self.queued(share.exchange(&share.memory, old, (COPIES * weight) >> 10));
         match timeout(if is_limited { patience } else { COURTESY }, memory).await {
             Ok(memory) => lock(&self.held).memory = memory,
             Err(_late) if !is_limited => {}
-            Err(_late) => {
-                let size = share.memory.size >> 10;
-                return Err(self.crowded(&format!("{size} MiB of memory for open requests")));
-            }
+            Err(_late) => return Err(self.lacks_memory(&share)),
         }
         self.check_unsent()?;
         if weight > INLINE_BYTES {
@@ -263,6 +263,30 @@ pub(crate) fn check(weight: Weight) -> Result<(), ApiError> {
 pub(crate) async fn reserve(weight: Weight) -> Result<(), ApiError> {
     let Some(budget) = Budget::current() else { return Ok(()) };
     budget.reserve(weight, PATIENCE).await
+}
+
+/// Runs a `step` that reads files, whose need of memory is unknown. It holds all memory of the current request's
+/// party, but none of the total, since a node runs one such step at a time. Afterwards, the request keeps what the
+/// result of the step needs, by its `weight`.
+pub(crate) async fn exclusively<T>(
+    step: impl Future<Output = Result<T, ApiError>>,
+    weight: fn(&T) -> Weight,
+) -> Result<T, ApiError> {
+    let Some(budget) = Budget::current().filter(|it| it.limited.is_some()) else {
+        return step.await;
+    };
+    let share = budget.share();
+    lock(&budget.held).memory = Permit::default();
+    let all = timeout(PATIENCE, budget.queued(share.memory.take_own())).await;
+    let all = all.map_err(|_late| budget.lacks_memory(&share))?;
+    {
+        let mut held = lock(&budget.held);
+        (held.memory, held.is_large) = (all, true);
+    }
+    let done = step.await?;
+    let weight = weight(&done);
+    check(weight)?;
+    budget.reserve(weight, PATIENCE).await.map(|()| done)
 }
 
 /// Checks and reserves values that exist already. Large ones must not pile up in a queue, so they do not wait.

@@ -127,8 +127,18 @@ impl Share {
     /// Waits for `amount` of one of its pools, or for the whole pool if that is less. A party queues for the total
     /// only with what its own share allows, so its backlog delays no other party.
     pub(super) async fn take(&self, pool: &Pool, amount: usize) -> Permit {
+        self.exchange(pool, Permit::default(), amount).await
+    }
+
+    /// Like [`Self::take`], in place of `old`. If that is large enough, the request does not queue in its party
+    /// again. Otherwise it is returned first: two requests that each hold a part would wait for each other.
+    pub(super) async fn exchange(&self, pool: &Pool, old: Permit, amount: usize) -> Permit {
         let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(pool.size);
-        let own = pool.own.clone().acquire_many_owned(amount).await.ok();
+        let kept = old.into_iter().next().flatten().and_then(|mut it| it.split(amount as usize));
+        let own = match kept {
+            Some(kept) => Some(kept),
+            None => pool.own.clone().acquire_many_owned(amount).await.ok(),
+        };
         let Some(Total { sizes, all, spare }) = &pool.total else { return [own, None] };
         let used = pool.size as usize - pool.own.available_permits();
         let is_modest = used <= sizes.modest as usize && self.debt(Instant::now()) <= DEBT_MODEST;
@@ -157,6 +167,11 @@ fn semaphore(size: u32) -> Arc<Semaphore> {
 }
 
 impl Pool {
+    /// Waits for all of the party's own part, and takes nothing from the total.
+    pub(super) async fn take_own(&self) -> Permit {
+        [self.own.clone().acquire_many_owned(self.size).await.ok(), None]
+    }
+
     fn new(size: u32, total: Option<Total>) -> Self {
         Self { size, own: semaphore(size), total }
     }
@@ -169,6 +184,20 @@ mod tests {
     use futures::{FutureExt as _, poll};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_request_with_all_memory_of_its_party_keeps_its_turn_and_delays_no_other_party() {
+        let shares = Shares::default();
+        let [one, other] = ["a", "b"].map(|it| shares.of(Some(it.to_owned())));
+        let all = one.memory.take_own().await;
+        assert!(other.take(&other.memory, usize::MAX).now_or_never().is_some());
+        let mut next = pin!(one.memory.take_own());
+        assert!(poll!(&mut next).is_pending());
+        let kept = one.exchange(&one.memory, all, 1).now_or_never();
+        assert!(kept.is_some() && poll!(&mut next).is_pending());
+        drop(kept);
+        assert!(poll!(&mut next).is_ready());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn busy_parties_leave_room_for_a_modest_one() {

@@ -74,7 +74,11 @@ pub(crate) async fn deploy(
     let parse = move || {
         pasted_trial::check(&file, earlier.as_ref()).map(|()| (file.read(earlier), file.name))
     };
-    let ((format, content), name) = api.reading.alone(parse).await?.map_err(ApiError::too_large)?;
+    let parsed = api.reading.expanding(parse, |parsed| match parsed {
+        Ok(((_, Ok(Content::Objects(request))), _)) => super::pasted::weight(request),
+        Ok(_) | Err(_) => Default::default(),
+    });
+    let ((format, content), name) = parsed.await?.map_err(ApiError::too_large)?;
     let is_compose = format == FileFormat::Compose;
     let set = name.clone().map(if is_compose { Set::Stack } else { Set::Named });
     let options = Options { set, prune, pull: is_compose, is_dry, ..Options::default() };

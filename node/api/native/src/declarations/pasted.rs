@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarm_fleet::render::{self, Inputs, Machine, Objects, ProjectMount, Sources};
 use swarm_manifest::compose::project::Listing;
 use swarm_manifest::tree::{Node, Value};
+use swarm_manifest::weight::Weight;
 use swarm_manifest::{native, yaml};
 use swarm_model::config::Data;
 use swarm_model::name::Name;
@@ -61,6 +62,11 @@ pub(crate) enum Content {
 pub(crate) fn as_sent(declared: native::Declared) -> Result<ApplyRequest, String> {
     let json = serde_json::to_vec(&ApplyRequest::from(declared));
     json.and_then(|it| crate::json::from_slice(&it)).map_err(|error| error.to_string())
+}
+
+/// The weight that a request would have as a body.
+pub(crate) fn weight(request: &ApplyRequest) -> Weight {
+    Weight::of_json(&serde_json::to_vec(request).unwrap_or_default())
 }
 
 fn absent(file: &Path) -> String {

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_manifest::weight::Weight;
 use swarm_runtime::blocking::Blocking;
+use swarm_runtime::process::allocator::Allocator;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -40,6 +42,25 @@ impl Planning {
         // The result can be far larger than the request.
         crate::budget::step_aside().await;
         Ok(done)
+    }
+
+    /// Like [`Self::alone`], for `work` that reads a Compose file or a release. `weight` weighs what the request
+    /// keeps of the result.
+    ///
+    /// # Errors
+    /// Also when the caller's party has no room, or the result is above its limit.
+    pub(crate) async fn expanding<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+        weight: fn(&T) -> Weight,
+    ) -> Result<T, ApiError> {
+        // The party's next request may run on a thread that cannot reuse the freed memory.
+        let work = || {
+            let done = work();
+            Allocator::trim();
+            done
+        };
+        Box::pin(crate::budget::exclusively(self.alone(work), weight)).await
     }
 }
 

@@ -221,7 +221,7 @@ impl Deploy<'_> {
         let survey =
             Survey { spec, new: self.content.clone(), old, sites, had, is_plan: self.is_dry };
         let work = move || (doubts(&survey.spec, &survey.new, &survey.sites), survey.run());
-        let (doubts, groups) = self.api.reading.alone(work).await?;
+        let (doubts, groups) = self.api.reading.expanding(work, |_| Default::default()).await?;
         warnings.extend(doubts);
         groups.map_err(ApiError::invalid)
     }

@@ -155,7 +155,8 @@ pub(crate) async fn render(
         pasted_trial::check_release(&content, std::slice::from_ref(&values))?;
         content.render(&values).map(|it| it.text())
     };
-    let text = api.reading.alone(render).await?.map_err(ApiError::invalid)?;
+    let text =
+        api.reading.expanding(render, |_| Default::default()).await?.map_err(ApiError::invalid)?;
     Ok(read.answer(&FleetRendering { release, text }))
 }
 

@@ -79,8 +79,11 @@ pub(crate) async fn perform(
         };
         request(&view, content.render_stack(&name, &in_place, prunes)?).map(|it| (it, content))
     };
-    let ((mut request, mut warnings), mut content) =
-        api.reading.alone(render).await?.map_err(ApiError::invalid)?;
+    let rendered = api.reading.expanding(render, |rendered| match rendered {
+        Ok(((request, _), _)) => pasted::weight(request),
+        Err(_) => Default::default(),
+    });
+    let ((mut request, mut warnings), mut content) = rendered.await?.map_err(ApiError::invalid)?;
 
     let named =
         request.services.iter().map(|it| (it.name.clone(), Vec::from_iter(it.images().cloned())));

@@ -131,7 +131,8 @@ async fn deploy(
     let spec = declared.options().map_err(ApiError::invalid)?;
     let files = declared.files(id, selected(&hub, id, &spec.sites)).map_err(ApiError::invalid)?;
     let collect = || pasted_trial::check_inline(&files).and_then(|()| files.collect());
-    let (content, warnings) = api.reading.alone(collect).await?.map_err(ApiError::invalid)?;
+    let (content, warnings) =
+        api.reading.expanding(collect, |_| Default::default()).await?.map_err(ApiError::invalid)?;
     let run = |confirm, is_dry| {
         let (spec, content) = (spec.clone(), content.encode().into());
         let request = FleetRequest { spec, content, confirm, ..FleetRequest::default() };

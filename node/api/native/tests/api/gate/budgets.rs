@@ -226,3 +226,95 @@ async fn aliases_do_not_expand_beyond_the_largest_body() {
     let files = json!({"Files": [{"Name": "a", "Text": text}]});
     editor.refused("POST /v1/manifests", &files, "limit of 16 MiB").await;
 }
+
+const MAPS: &str = "/api/v1/namespaces/shop/configmaps";
+
+/// A watch of the ConfigMaps that a test creates.
+fn watch() -> String {
+    format!("GET {MAPS}?watch=true&fieldSelector=metadata.name!%3Dkube-root-ca.crt")
+}
+
+async fn put_map(user: &User, name: &str, bytes: usize) {
+    let mut map = config_map(name);
+    map["data"]["key"] = "x".repeat(bytes).into();
+    user.ok(&format!("POST {MAPS}"), &map).await;
+}
+
+#[test]
+fn streams_that_wake_together_wait_for_the_unread_ones_of_their_party() {
+    counted(async |team| {
+        let [root, editor, other] = tenants().await;
+        let (line, mut watches) = (watch(), Vec::new());
+        for _ in 0..120 {
+            watches.push(editor.open(&line, &Value::Null).await.into_body());
+        }
+        let change = async {
+            put_map(&root, "a", 900_000).await;
+            sleep(Duration::from_secs(1)).await;
+        };
+        let (_, _, peak) = team.measure(change).await;
+        assert!(peak < 64 << 20, "{peak} bytes");
+        editor.refused(&line, &Value::Null, "32 MiB of unread responses").await;
+        other.get(&MAPS.replace("shop", "blog")).await;
+        let events = watches.iter_mut().map(async |watch| {
+            while !watch.frame().await.unwrap().unwrap().into_data().unwrap().ends_with(b"\n") {}
+        });
+        join_all(events).await;
+        editor.get(MAPS).await;
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_beside_unread_ones_gets_small_pieces_late_and_breaks_at_a_large_one() {
+    let [root, editor, _] = tenants().await;
+    let line = watch();
+    let read = format!("{line},metadata.name!%3Da");
+    let (mut read, mut unread) = (editor.open(&read, &Value::Null).await, Vec::new());
+    put_map(&root, "a", 900_000).await;
+    while let response = editor.open(&line, &Value::Null).await
+        && response.status() == 200
+    {
+        unread.push(response);
+        assert!(unread.len() < 50);
+        sleep(Duration::from_millis(1)).await;
+    }
+    put_map(&root, "small", 1).await;
+    assert!(read.frame().await.unwrap().is_ok());
+    put_map(&root, "large", 100_000).await;
+    assert!(timeout(Duration::from_secs(1), read.collect()).await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn a_watch_takes_a_large_collection_or_revision_in_batches() {
+    let [_, editor, _] = tenants().await;
+    let apply = async |bytes: usize| {
+        let map = |number| {
+            let mut map = config_map(&format!("m{number:03}"));
+            map["data"]["key"] = "x".repeat(bytes).into();
+            map.to_string()
+        };
+        let text = Vec::from_iter((0..40).map(map)).join("\n---\n");
+        editor.ok("POST /v1/manifests", &json!({"Files": [{"Name": "a", "Text": text}]})).await;
+    };
+    apply(10_000).await;
+    let mut watch = editor.open(&watch(), &Value::Null).await;
+    apply(10_001).await;
+    let mut text = Vec::new();
+    while text.iter().filter(|it| **it == b'\n').count() < 80 || !text.ends_with(b"\n") {
+        let frame = timeout(crate::DEADLINE, watch.frame()).await.unwrap();
+        text.extend(frame.unwrap().unwrap().into_data().unwrap());
+    }
+    let events = serde_json::Deserializer::from_slice(&text).into_iter::<Value>().flatten();
+    let events = events.map(|it| format!("{} {}", it["type"], it["object"]["metadata"]["name"]));
+    let all = |what| (0..40).map(move |it| format!(r#""{what}" "m{it:03}""#));
+    assert_eq!(Vec::from_iter(events), Vec::from_iter(all("ADDED").chain(all("MODIFIED"))));
+}
+
+#[tokio::test]
+async fn a_compose_file_expands_to_no_more_than_the_largest_body() {
+    let [_, editor, _] = tenants().await;
+    let service = |it| format!("s{it}: {{image: a, environment: {{A: $A}}}}");
+    let text = format!("services: {{{}}}", Vec::from_iter((0..200).map(service)).join(", "));
+    let file = json!({"Name": "a", "Text": text, "Variables": {"A": "x".repeat(100_000)}});
+    editor.refused("POST /v1/deploy", &file, "limit of 16 MiB").await;
+}
