@@ -159,6 +159,11 @@ run_properties() {
     done
 }
 
+# Checks that ten times the body of a request takes at most 15 times the processor time.
+run_growth() {
+    tests --workspace --test api gate::growth -- --ignored
+}
+
 # Builds and signs the release files, and runs a cluster of the released programs, the ARM ones under emulation. Lengths,
 # times and system calls have different types on 32-bit boards and in static programs, which use musl.
 run_packages() {

@@ -1,13 +1,17 @@
 //! 32 clients of one tenant send its costliest requests to the leader of three managers, while another tenant
-//! reads. A cgroup limits the leader to 256 MiB. `SWARM_SECONDS` shortens the five minutes.
+//! reads. Now and then, the tenant also leaves 200 watches unread. A cgroup limits the leader to 256 MiB. `SWARM_SECONDS`
+//! shortens the five minutes.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use futures::future::{join, join_all};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures::future::{join_all, join3, try_join_all};
 use http::Method;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
@@ -24,12 +28,14 @@ use crate::real::{Cluster, Stopwatch, processes, swarm, wait_until};
 use crate::traffic::Namespace;
 
 const CLIENTS: usize = 32;
+const WATCHES: usize = 200;
 const SECONDS: u64 = 300;
 const PATIENCE: Duration = Duration::from_secs(60);
 const MEMORY_MIB: u64 = 256;
 /// What the daemon may keep after the load: caches of threads, and the buffers of its logs.
 const KEPT_MIB: u64 = 16;
 const JSON: &str = "application/json";
+const TAR: &str = "application/x-tar";
 const ACCOUNTS: &str = "/api/v1/namespaces/shop/serviceaccounts";
 const MAPS: &str = "/api/v1/namespaces/blog/configmaps";
 const ROUTES: &str = "/apis/a.example/v1/namespaces/shop/routes";
@@ -40,7 +46,30 @@ const DEFINITION: &str = r#"{"metadata": {"name": "routes.a.example"}, "spec": {
     "type": "string"}}}, "x-kubernetes-validations": [{"rule": "self.hosts.map(h, h + self.domain) != []"}]
   }}}}}]}}"#;
 
-type Request = (Method, String, &'static str, Bytes);
+/// A request, and the status that it gets if the tenant has room for it.
+#[derive(Clone)]
+struct Request {
+    method: Method,
+    path: String,
+    media: &'static str,
+    body: Bytes,
+    status: u16,
+    /// A part of the response, which shows that the request has reached the costly step.
+    answer: &'static str,
+}
+
+impl Request {
+    fn new(
+        line: &str,
+        media: &'static str,
+        body: impl Into<Bytes>,
+        (status, answer): (u16, &'static str),
+    ) -> Self {
+        let (method, path) = line.split_once(' ').expect("has a method");
+        let (method, path) = (method.parse().expect("is a method"), path.to_owned());
+        Self { method, path, media, body: body.into(), status, answer }
+    }
+}
 
 pub(super) async fn run(report: &mut Report) -> Result<()> {
     if !site::can_build() {
@@ -62,14 +91,19 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     let resident = processes::usage(pid)?.rss;
     report.note(&format!("budgets: {} MiB are resident at rest", resident >> 20));
     let _limit = Cgroup::limit_growth(pid, (MEMORY_MIB << 20).saturating_sub(resident))?;
-    let (requests, began) = (requests(), Stopwatch::start());
+    let requests = requests()?;
+    for request in &requests {
+        let outcome = Box::pin(send(&shop, &mut None, request.clone())).await;
+        let Request { method, path, .. } = request;
+        ensure!(outcome == Outcome::Expected, "{method} {path}, sent alone: {outcome:?}");
+    }
+    let began = Stopwatch::start();
     let clients = join_all((0..CLIENTS).map(|it| load(&shop, &requests, it, (&began, time))));
-    let (statuses, busy) = Box::pin(join(clients, reads(&blog, time))).await;
-    let mut counts = BTreeMap::<u16, usize>::new();
-    statuses.concat().into_iter().for_each(|it| *counts.entry(it).or_default() += 1);
-    report.note(&format!(
-        "budgets: statuses, with 0 for a closed connection and 1 for none: {counts:?}"
-    ));
+    let watches = unread_watches(&shop, (&began, time));
+    let (outcomes, watches, busy) = Box::pin(join3(clients, watches, reads(&blog, time))).await;
+    ensure!(node.info().await.is_ok(), "the leader has ended");
+    report.note(&format!("budgets: {} watches were left unread", watches?));
+    check(report, outcomes.concat())?;
     sleep(Duration::from_secs(3)).await;
 
     let status =
@@ -92,6 +126,16 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     }
     let (what, rest) = ("another tenant's read meanwhile, p99", rest.percentile(99));
     report.add(Row::span(what, busy?.percentile(99), ("at rest", rest), 3 * rest));
+    Ok(())
+}
+
+/// Fails if a request has had an unexpected answer.
+fn check(report: &mut Report, outcomes: Vec<Outcome>) -> Result<()> {
+    let mut counts = BTreeMap::<Outcome, usize>::new();
+    outcomes.into_iter().for_each(|it| *counts.entry(it).or_default() += 1);
+    report.note(&format!("budgets: {counts:?}"));
+    ensure!(!counts.keys().any(|it| matches!(it, Outcome::Other(_))), "an answer was unexpected");
+    ensure!(counts.contains_key(&Outcome::Expected), "all requests were refused");
     Ok(())
 }
 
@@ -126,6 +170,11 @@ async fn tenants(site: &Site, cluster: &Cluster) -> Result<[Server; 2]> {
     admin.send(Method::POST, "/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await?;
     admin.send(Method::POST, MAPS, &json!({"metadata": {"name": "a"}})).await?;
     admin.send(Method::POST, ACCOUNTS, &account(6800)).await?;
+    for name in 0..6 {
+        let map =
+            json!({"metadata": {"name": format!("m{name}")}, "data": {"a": "x".repeat(900_000)}});
+        admin.send(Method::POST, &MAPS.replace("blog", "shop"), &map).await?;
+    }
     let may_list = async || shop.connect().await.ok()?.get(ROUTES).await.ok();
     wait_until("the right to routes", PATIENCE, may_list).await?;
     Ok([shop, blog])
@@ -140,9 +189,29 @@ fn account(length: usize) -> Value {
     account
 }
 
+/// An archive of 80,000 hard links, whose names and targets have 4,000 bytes.
+fn links() -> Result<Vec<u8>> {
+    let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    header.set_entry_type(tar::EntryType::Link);
+    header.set_size(0);
+    for number in 0..4000 {
+        let name = format!("{number}{}", "x".repeat(4000));
+        archive.append_link(&mut header, &name, &name)?;
+    }
+    let mut part = GzEncoder::new(Vec::new(), Compression::fast());
+    part.write_all(archive.get_ref())?;
+    Ok(part.finish()?.repeat(20))
+}
+
+/// The request for a build of `text`, with one directory as its context.
+fn build(text: &str) -> Result<Vec<u8>> {
+    let mut body = tar::Builder::new(format!("{}\n", json!({"Text": text})).into_bytes());
+    body.append_dir("a", std::env::temp_dir())?;
+    Ok(body.into_inner()?)
+}
+
 /// Requests just below the limits, and requests above them.
-fn requests() -> Vec<Request> {
-    let text = |it: Value| Bytes::from(it.to_string());
+fn requests() -> Result<Vec<Request>> {
     let (one, half) =
         (format!("{ACCOUNTS}/a?dryRun=All&fieldManager=b"), account(6800)["secrets"].take());
     let ordered = json!({"secrets": half, "$setElementOrder/secrets": half});
@@ -150,7 +219,7 @@ fn requests() -> Vec<Request> {
     let route = json!({"metadata": {"name": "a"}, "spec": spec});
     let wide =
         |count| format!(r#"{{"spec":{{}},"rows":[{}0]}}"#, r#"{"a":{"a":0}},"#.repeat(count));
-    let review = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+    let review = "POST /apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let file =
         json!({"Namespace": "shop", "Files": [{"Name": "a", "Text": account(6800).to_string()}]});
     let aliases = |count| {
@@ -159,52 +228,121 @@ fn requests() -> Vec<Request> {
         format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata: {data}")
     };
     let expanding = json!({"Files": [{"Name": "a", "Text": aliases(160)}]});
-    vec![
-        (Method::PATCH, one.clone(), "application/strategic-merge-patch+json", text(ordered)),
-        (
-            Method::PATCH,
-            format!("{one}&force=true"),
+    let (maps, manifests) = (MAPS.replace("blog", "shop"), "POST /v1/manifests?dry-run=true");
+    let (patch, yaml) = (format!("PATCH {one}"), "application/yaml");
+    let dockerfile =
+        format!("FROM scratch\nENV a={}\n{}", "x".repeat(400_000), "USER $a\n".repeat(500));
+    let compose = |count| {
+        let variables = Vec::from_iter((0..count).map(|it| format!("K{it}: $A"))).join(", ");
+        let text = format!("services: {{a: {{image: a, environment: {{{variables}}}}}}}");
+        json!({"Name": "a", "Text": text, "Variables": {"A": "x".repeat(100_000)}}).to_string()
+    };
+    let (done, too_many) = ((200, "secrets"), (413, "limit"));
+    Ok(vec![
+        Request::new(&patch, "application/strategic-merge-patch+json", ordered.to_string(), done),
+        Request::new(
+            &format!("{patch}&force=true"),
             "application/apply-patch+yaml",
-            text(account(6799)),
+            account(6700).to_string(),
+            done,
         ),
-        (Method::PATCH, one.clone(), "application/merge-patch+json", "{}".into()),
-        (Method::PUT, one, JSON, text(account(6799))),
-        (Method::GET, format!("{ACCOUNTS}/a"), JSON, Bytes::new()),
-        (Method::POST, ROUTES.to_owned(), JSON, text(route)),
-        (Method::POST, review.to_owned(), JSON, wide(7900).into()),
-        (Method::POST, review.to_owned(), JSON, wide(200_000).into()),
-        (Method::POST, "/v1/apply".to_owned(), JSON, wide(1_100_000).into()),
-        (Method::POST, "/v1/manifests?dry-run=true".to_owned(), JSON, text(file)),
-        (Method::POST, "/v1/manifests?dry-run=true".to_owned(), JSON, text(expanding)),
-        (Method::POST, MAPS.replace("blog", "shop"), "application/yaml", aliases(160).into()),
-        (Method::POST, MAPS.replace("blog", "shop"), "application/yaml", aliases(320).into()),
-        (Method::POST, "/services/create".to_owned(), JSON, wide(7900).into()),
-    ]
+        Request::new(&patch, "application/merge-patch+json", "{}", done),
+        Request::new(&format!("PUT {one}"), JSON, account(6799).to_string(), done),
+        Request::new(&format!("GET {ACCOUNTS}/a"), JSON, "", done),
+        Request::new(&format!("POST {ROUTES}"), JSON, route.to_string(), (422, "")),
+        Request::new(review, JSON, wide(7900), (201, "")),
+        Request::new(review, JSON, wide(200_000), too_many),
+        Request::new("POST /v1/apply", JSON, wide(1_100_000), too_many),
+        Request::new(manifests, JSON, file.to_string(), (200, "")),
+        Request::new(manifests, JSON, expanding.to_string(), (400, "")),
+        Request::new(&format!("POST {maps}"), yaml, aliases(160), (422, "")),
+        Request::new(&format!("POST {maps}"), yaml, aliases(320), too_many),
+        Request::new("POST /services/create", JSON, wide(7900), (400, "")),
+        Request::new("POST /v1/images/load", TAR, links()?, (400, "limit of 2 MiB")),
+        Request::new("POST /v1/images/build", TAR, build(&dockerfile)?, (200, "expand to more")),
+        Request::new("POST /v1/deploy?dry-run=true", JSON, compose(150), (200, "Errors")),
+        Request::new("POST /v1/deploy?dry-run=true", JSON, compose(5000), (200, "MiB")),
+    ])
 }
 
-/// Sends the requests in turn, from the one with the number `first`. Returns their statuses.
+/// How a request has ended.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Expected,
+    /// Status 429: the tenant had no room.
+    Crowded,
+    /// The connection broke under a large body, which a refused request need not send to its end.
+    Cut,
+    Other(String),
+}
+
+/// Sends a request on the connection `open`, or on a new one.
+async fn send(server: &Server, open: &mut Option<KubeClient>, request: Request) -> Outcome {
+    let Request { method, path, media, body, status, answer } = request;
+    let is_large = body.len() > 32 << 10;
+    let exchange = async {
+        let mut client = match open.take() {
+            Some(client) => client,
+            None => server.connect().await?,
+        };
+        let (head, body) = client.exchange(method, &path, media, body).await?.into_parts();
+        let text = String::from_utf8_lossy(&body.collect().await?.to_bytes()).into_owned();
+        *open = Some(client).filter(|_| head.status.is_success());
+        anyhow::Ok(match head.status.as_u16() {
+            429 => Outcome::Crowded,
+            found if found == status && text.contains(answer) => Outcome::Expected,
+            found => Outcome::Other(format!("{path}: {found} {text:.300}")),
+        })
+    };
+    match timeout(PATIENCE, Box::pin(exchange)).await {
+        Ok(Ok(outcome)) => outcome,
+        Ok(Err(_broken)) if is_large => Outcome::Cut,
+        Ok(Err(error)) => Outcome::Other(format!("{path}: {error}")),
+        Err(_late) => Outcome::Other(format!("{path}: no answer")),
+    }
+}
+
+/// Sends the requests in turn, from the one with the number `first`.
 async fn load(
     server: &Server,
     requests: &[Request],
     first: usize,
     (began, time): (&Stopwatch, Duration),
-) -> Vec<u16> {
-    let (mut statuses, mut open) = (Vec::new(), None::<KubeClient>);
+) -> Vec<Outcome> {
+    let (mut outcomes, mut open) = (Vec::new(), None);
     let all = requests.iter().cloned().cycle().skip(first);
-    for (method, path, media, body) in all.take_while(|_| began.elapsed() < time) {
-        let exchange = async {
-            let mut client = match open.take() {
-                Some(client) => client,
-                None => server.connect().await?,
-            };
-            let (head, body) = client.exchange(method, &path, media, body).await?.into_parts();
-            body.collect().await?;
-            open = Some(client).filter(|_| head.status.is_success());
-            anyhow::Ok(head.status.as_u16())
-        };
-        statuses.push(timeout(PATIENCE, Box::pin(exchange)).await.map_or(1, |it| it.unwrap_or(0)));
+    for request in all.take_while(|_| began.elapsed() < time) {
+        outcomes.push(Box::pin(send(server, &mut open, request)).await);
+        // Without a daemon, each request fails at once.
+        tokio::task::yield_now().await;
     }
-    statuses
+    outcomes
+}
+
+/// Opens watches over large objects, reads none, and closes them. They make the tenant's large requests fail, so
+/// they are open for only a part of the time. Returns how many were accepted.
+async fn unread_watches(server: &Server, (began, time): (&Stopwatch, Duration)) -> Result<usize> {
+    let (path, mut accepted) = (MAPS.replace("blog", "shop") + "?watch=true", 0);
+    loop {
+        sleep(time / 3).await;
+        if began.elapsed() >= time {
+            ensure!(accepted > 0, "no watch was accepted");
+            return Ok(accepted);
+        }
+        let mut open = Vec::new();
+        for _ in 0..WATCHES {
+            open.push((server.connect().await?, None));
+        }
+        let watches = open.iter_mut().map(async |(client, unread)| {
+            let response = client.exchange(Method::GET, &path, JSON, Bytes::new()).await?;
+            anyhow::Ok(unread.insert(response).status().as_u16())
+        });
+        for status in try_join_all(watches).await? {
+            ensure!(matches!(status, 200 | 429), "a watch got status {status}");
+            accepted += usize::from(status == 200);
+        }
+        sleep(time / 30).await;
+    }
 }
 
 /// The times of a small read, a hundred times a second. The reader has a thread of its own: on that of the costly

@@ -1,17 +1,24 @@
 //! Ten times the input costs at most 15 times as much. Each route of the three APIs gets bodies that are wide, long
-//! or deep at each place of a sample, and the allocator counts the work of all threads.
+//! or deep at each place of a sample, and the allocator counts the work of all threads. The cost of the smallest
+//! body is subtracted, since it would hide the growth.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
+use swarm_distribution::NodeImages;
+use swarm_fleet::{Site, SiteAdmission, store};
+use swarm_gate::backend::Replica as _;
+use swarm_model::command::Op;
 use swarm_testing::meter::Team;
 use tokio::time::timeout;
 
 use super::kubernetes::{config_map, deployment};
 use super::matrix::{about, kubernetes_routes};
 use super::world::{User, service};
+use crate::idle_containers::IdleContainers;
 
 const JSON: &str = "application/json";
 const PATCHES: [&str; 4] = [
@@ -35,16 +42,25 @@ enum Shape {
     /// A list or map has many entries.
     Wide,
     Long,
+    /// An unknown field has many levels.
     Deep,
+    /// A schema has many levels of properties.
+    Nested,
     /// Many values are below a long name.
     Named,
 }
+
+/// The entries and levels of a body.
+type Size = (usize, usize);
 
 /// The places of a sample that can grow: the lists, maps and strings with a `#` in their first entry.
 fn places(value: &Value, pointer: &str, found: &mut Vec<(String, Shape)>) {
     let has_mark = |it: &Value| it.as_str().is_some_and(|it| it.contains('#'));
     let below: Vec<(String, &Value)> = match value {
         Value::Array(items) => items.iter().take(1).map(|it| ("0".to_owned(), it)).collect(),
+        Value::Object(fields) if fields.contains_key("title") => {
+            return found.push((pointer.to_owned(), Shape::Nested));
+        }
         Value::Object(fields) => fields.iter().map(|(name, it)| (name.clone(), it)).collect(),
         _ => return found.extend((value == "long").then(|| (pointer.to_owned(), Shape::Long))),
     };
@@ -58,13 +74,14 @@ fn places(value: &Value, pointer: &str, found: &mut Vec<(String, Shape)>) {
     }
 }
 
-/// The sample, grown to `size` at one place. Each copy of an entry has its number in place of the `#`.
-fn grown(sample: &Value, (pointer, shape): &(String, Shape), size: usize) -> Value {
-    let numbered = |it: &Value, number: usize| -> Value {
-        let text =
-            it.to_string().replace("\"#\"", "#").replace('#', &(10_000 + number).to_string());
-        text.parse().unwrap()
-    };
+/// A copy of an entry, which has `number` in place of the `#`.
+fn numbered(entry: &Value, number: usize) -> Value {
+    let text = entry.to_string().replace("\"#\"", "#");
+    text.replace('#', &(10_000 + number).to_string()).parse().unwrap()
+}
+
+/// The sample, grown at one place.
+fn grown(sample: &Value, (pointer, shape): &(String, Shape), (size, levels): Size) -> Value {
     let mut whole = sample.clone();
     let place = whole.pointer_mut(pointer).unwrap();
     match (shape, &*place) {
@@ -76,8 +93,11 @@ fn grown(sample: &Value, (pointer, shape): &(String, Shape), size: usize) -> Val
             *place = Value::Object(fields.collect());
         }
         (Shape::Long, _) => *place = "x".repeat(size * 20).into(),
-        (Shape::Deep, _) => {
-            place["deep"] = (0..size.min(500) / 10).fold(json!(0), |it, _| json!({"a": it}));
+        (Shape::Deep, _) => place["deep"] = (0..levels).fold(json!(0), |it, _| json!({"a": it})),
+        (Shape::Nested, _) => {
+            for _ in 0..levels / 2 {
+                *place = json!({"type": "object", "properties": {"a": place}});
+            }
         }
         (Shape::Named, _) => {
             let fields = (0..size).map(|it| (format!("f{it}"), json!(1)));
@@ -106,6 +126,18 @@ fn workload() -> Value {
     it
 }
 
+fn definition() -> Value {
+    let field = json!({"type": "string", "description": "long", "pattern": "^a+$"});
+    let properties = json!({"p#": field, "nested": {"type": "string", "title": "a"}});
+    let rules = json!([{"rule": "self.size() != 0 || 'a' != 'r#'"}]);
+    let text = json!({"type": "string", "enum": ["e#"], "x-kubernetes-validations": rules});
+    let spec = json!({"type": "object", "properties": properties});
+    let schema = json!({"type": "object", "properties": {"spec": spec, "text": text}});
+    let version = json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
+    let names = json!({"plural": "it", "kind": "Thing", "shortNames": ["s#"]});
+    json!({"group": "b.example", "scope": "Namespaced", "names": names, "versions": [version]})
+}
+
 /// A valid body for the routes that do the most with it. The others get a body that they can only parse.
 fn sample(route: &str) -> Value {
     let image = format!("web:1@sha256:{}", "0".repeat(64));
@@ -117,6 +149,9 @@ fn sample(route: &str) -> Value {
     };
     let mut native = service("s#", &json!({"Command": ["a#"], "Env": {"E#": "long"}}));
     native["Labels"] = labels.clone();
+    let container = json!({"Image": image, "Env": env, "Args": ["a#"], "Hosts": ["192.0.2.1 h#"],
+        "Mounts": [{"Type": "tmpfs", "Target": "/m#"}]});
+    let rbac = "rbac.authorization.k8s.io/v1";
     let path = route.split(' ').nth(1).unwrap().trim_end_matches("/*");
     match path.strip_prefix("/api").map_or(path, |it| it.rsplit('/').next().unwrap()) {
         "deployments" | "/v1/manifests" => workload(),
@@ -128,7 +163,23 @@ fn sample(route: &str) -> Value {
         }
         "roles" => {
             let rule = json!({"apiGroups": [""], "resources": ["r#"], "verbs": ["get"]});
-            object("rbac.authorization.k8s.io/v1", "Role", json!({"rules": [rule]}))
+            object(rbac, "Role", json!({"rules": [rule]}))
+        }
+        "rolebindings" => {
+            let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"});
+            let subjects = json!([{"kind": "ServiceAccount", "name": "s#"}]);
+            object(rbac, "RoleBinding", json!({"roleRef": role, "subjects": subjects}))
+        }
+        "customresourcedefinitions" => {
+            let spec = json!({"spec": definition()});
+            let mut it = object("apiextensions.k8s.io/v1", "CustomResourceDefinition", spec);
+            it["metadata"]["name"] = "it.b.example".into();
+            it
+        }
+        "fleets" if route.starts_with("POST") => {
+            let file = json!({"services": {"s#": {"image": image, "environment": env}}});
+            let spec = json!({"sites": "name==a", "files": {"compose.yaml": file}});
+            object("swarm/v1", "Fleet", json!({"spec": spec}))
         }
         "networkpolicies" => {
             let rule = json!({"ports": [{"port": "#"}], "from": [{"podSelector": {"matchLabels": labels}}]});
@@ -138,7 +189,15 @@ fn sample(route: &str) -> Value {
             object("a.example/v1", "Widget", json!({"spec": [{"name": "n#", "tags": labels}]}))
         }
         "/v1/services/create" => native,
-        "/v1/apply" | "/v1/plan" => {
+        "/v1/services/{ref}/update" => {
+            native["Name"] = "it".into();
+            native
+        }
+        "/v1/containers/create" => {
+            json!({"Name": "it", "TaskTemplate": native["TaskTemplate"]})
+        }
+        "/v1/plan" => json!({"Changes": [{"CreateService": {"Spec": native}}]}),
+        "/v1/apply" => {
             json!({"Services": [native], "Configs": [{"Name": "c#", "Data": "long", "Labels": labels}]})
         }
         "/v1/deploy" => {
@@ -146,10 +205,13 @@ fn sample(route: &str) -> Value {
                 json!({"image": image, "environment": env, "labels": labels, "command": ["a#"]});
             json!({"services": {"s#": service}})
         }
-        "/services/create" => {
-            let container =
-                json!({"Image": image, "Env": env, "Args": ["a#"], "Hosts": ["192.0.2.1 h#"]});
-            json!({"Name": "s", "Labels": labels, "TaskTemplate": {"ContainerSpec": container}})
+        "/services/create" | "/services/*/update" => {
+            json!({"Name": "it", "Labels": labels, "TaskTemplate": {"ContainerSpec": container}})
+        }
+        "/containers/create" => {
+            let host = json!({"ExtraHosts": ["h#:192.0.2.1"], "Tmpfs": {"/m#": ""}});
+            json!({"Image": "web:1", "Env": env, "Cmd": ["a#"], "Labels": labels, "HostConfig": host,
+                "ExposedPorts": {"#/tcp": {}}})
         }
         _ => json!({"Labels": labels}),
     }
@@ -161,6 +223,13 @@ fn encoded(route: &str, media: &str, body: &Value) -> String {
             json!({"Namespace": "shop", "Files": [{"Name": "a", "Text": body.to_string()}]})
         }
         "POST /v1/deploy" => json!({"Name": "it", "Text": body.to_string()}),
+        _ if let Some(file) =
+            body.pointer("/spec/files/compose.yaml").filter(|it| it.is_object()) =>
+        {
+            let mut fleet = body.clone();
+            fleet["spec"]["files"]["compose.yaml"] = file.to_string().into();
+            return encoded(route, media, &fleet);
+        }
         _ if media.ends_with("json-patch+json") => {
             let fields = body.as_object().unwrap().iter();
             fields
@@ -202,73 +271,153 @@ pub(super) async fn node(route: &str) -> User {
     root.within("shop")
 }
 
-/// Sends `body`, to a new node if it is valid. Returns the status, the allocated bytes and the processor time.
-async fn measure(
-    team: &Team,
-    shared: Option<&User>,
-    (route, media): (&str, &str),
-    body: &Value,
-) -> (u16, usize, Duration) {
-    let (mut line, mut text) = (about(route, "it"), encoded(route, media, body));
-    let user = if let Some(user) = shared { user.clone() } else { node(route).await };
-    if let Some(("PUT" | "PATCH", path)) = route.split_once(' ').filter(|_| shared.is_none()) {
-        send(&user, &format!("POST {}", path.trim_end_matches("/*")), JSON, body.to_string()).await;
-        // A change is more work than a repetition.
-        text = text.replace("\"long\"", "\"more\"");
-        line += if media.ends_with("yaml") { "?fieldManager=b&force=true" } else { "" };
+/// Creates the object that `route` changes. Returns the line of the change.
+async fn prepare(user: &User, (route, media): (&str, &str), body: &mut Value) -> String {
+    let line = about(route, body["metadata"]["name"].as_str().unwrap_or("it"));
+    let create = match route.split_once(' ').unwrap() {
+        ("PUT" | "PATCH", path) => format!("POST {}", path.trim_end_matches("/*")),
+        (_, "/v1/services/{ref}/update") => "POST /v1/services/create".to_owned(),
+        (_, "/services/*/update") => "POST /services/create".to_owned(),
+        // This node cannot seal a release.
+        (_, path) if path.ends_with("/fleets") => return line + "?dryRun=All",
+        _ => return line,
+    };
+    // A change is more work than a repetition.
+    let earlier = encoded(&create, JSON, body).replace("\"long\"", "\"more\"");
+    send(user, &create, JSON, earlier).await;
+    if let Some(path) = line.strip_prefix("PUT ") {
+        let (_, stored) = user.send(&format!("GET {path}"), &Value::Null).await;
+        let stored: Value = stored.parse().unwrap();
+        body["metadata"]["resourceVersion"] = stored["metadata"]["resourceVersion"].clone();
     }
-    let time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap();
-    let began = time();
-    let (status, bytes, _) = team.measure(Box::pin(send(&user, &line, media, text))).await;
-    (status, bytes, time() - began)
+    let query = match route {
+        "POST /services/*/update" => format!("?version={}", user.fake.view().revision.0),
+        _ if media.ends_with("yaml") => "?fieldManager=b&force=true".to_owned(),
+        _ => String::new(),
+    };
+    line + &query
 }
 
-/// The cases that cost more than 15 times as much at ten times `size`, by the figure that `cost` makes of the
-/// allocated bytes and the processor time.
-async fn findings(team: &Team, size: usize, cost: fn(usize, Duration) -> usize) -> Vec<String> {
-    let shared = node("widgets").await;
-    let declared = swarm_native::needs().into_iter().chain(swarm_docker::needs());
-    let mut routes = Vec::from_iter(declared.map(|(method, path, _)| format!("{method} {path}")));
-    routes.extend(kubernetes_routes(&shared).await);
-    routes.retain(|it| it.starts_with('P'));
-    let (mut findings, mut accepted) = (Vec::new(), 0);
-    for route in routes {
-        let sample = sample(&route);
-        let is_valid = sample.as_object().unwrap().keys().any(|it| it != "Labels");
-        let mut all = vec![(String::new(), Shape::Deep), (String::new(), Shape::Named)];
-        places(&sample, "", &mut all);
-        let medias = match route.starts_with("PATCH") {
-            true if is_valid && !route.contains("deployments") => &PATCHES[..],
-            true => &PATCHES[..1 + usize::from(is_valid)],
-            false => &[JSON],
-        };
-        for (place, media) in all.iter().flat_map(|it| medias.iter().map(move |media| (it, media)))
-        {
-            let mut costs = Vec::new();
-            for body in [size, 10 * size].map(|it| grown(&sample, place, it)) {
-                let shared = Some(&shared).filter(|_| !is_valid);
-                let (status, bytes, time) =
-                    Box::pin(measure(team, shared, (&route, media), &body)).await;
-                costs.push((cost(bytes, time), status));
-                accepted += usize::from(is_valid && status / 100 == 2);
+/// One route with one media type.
+struct Case<'a> {
+    team: &'a Team,
+    /// The node for bodies that can only be parsed. For valid ones, the node that has the image `web:1`.
+    shared: &'a User,
+    route: &'a str,
+    media: &'a str,
+    is_valid: bool,
+    /// Makes one figure of the allocated bytes and the processor time.
+    cost: fn(usize, Duration) -> usize,
+}
+
+impl Case<'_> {
+    /// Sends `body`, to a new node if it is valid. Returns the status and the cost.
+    async fn measure(&self, body: &Value) -> (u16, usize) {
+        let Self { team, shared, route, media, .. } = *self;
+        let (mut user, mut line, mut body) = (shared.clone(), about(route, "it"), body.clone());
+        if self.is_valid {
+            user = node(route).await;
+            if route.contains("/containers/") || route.contains("/fleets") {
+                user.fake.images.set(shared.fake.images.get().unwrap().clone()).unwrap();
+                user.fake.containers.set(Arc::new(IdleContainers)).unwrap();
             }
-            if costs[1].0 > 15 * costs[0].0 {
+            if route.contains("/default/fleets") {
+                let site = Site { admission: SiteAdmission::Approved, ..Site::default() };
+                let edit = store::put(&user.fake.view().records, "site/a", &site);
+                user.fake.must(Op::EditRecords(vec![edit]));
+            }
+            line = prepare(&user, (route, media), &mut body).await;
+        }
+        let text = encoded(route, media, &body);
+        let time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap();
+        let began = time();
+        let (status, bytes, _) = team.measure(Box::pin(send(&user, &line, media, text))).await;
+        (status, (self.cost)(bytes, time() - began))
+    }
+
+    /// The places that cost more than 15 times as much, and `noise`, at ten times `size`.
+    async fn findings(&self, sample: &Value, size: usize, noise: usize) -> Vec<String> {
+        let Self { route, media, .. } = *self;
+        let mut all = vec![(String::new(), Shape::Deep), (String::new(), Shape::Named)];
+        places(sample, "", &mut all);
+        let (mut findings, least) = (Vec::new(), self.measure(&numbered(sample, 0)).await);
+        if self.is_valid && least.0 / 100 != 2 {
+            findings.push(format!("{route} {media}: the sample is outdated: {}", least.0));
+        }
+        let grows = |[fixed, small, large]: [usize; 3]| {
+            large.saturating_sub(fixed) > 15 * small.saturating_sub(fixed) + noise
+        };
+        for place in &all {
+            let cost = async |size| self.measure(&grown(sample, place, size)).await.1;
+            let (small, large) = (cost((size, 8)).await, cost((10 * size, 80)).await);
+            // A suspect is measured again, with its own smallest form: a refusal may cost less than the sample.
+            if grows([least.1.min(small), small, large])
+                && let costs =
+                    [cost((1, 0)).await, cost((size, 8)).await, cost((10 * size, 80)).await]
+                && grows(costs)
+            {
                 findings.push(format!("{route} {media} {place:?}: {costs:?}"));
             }
         }
+        findings
     }
-    assert!(accepted > 250, "only {accepted} bodies were valid: the samples are outdated");
+}
+
+async fn findings(
+    team: &Team,
+    (size, noise): (usize, usize),
+    cost: fn(usize, Duration) -> usize,
+) -> Vec<String> {
+    let (shared, dir) = (node("widgets").await, tempfile::tempdir().unwrap());
+    let (images, mut files) =
+        (NodeImages::open(dir.path()).unwrap(), tar::Builder::new(Vec::new()));
+    files.append_dir("a", dir.path()).unwrap();
+    let (files, name) = (files.into_inner().unwrap(), "web:1".parse().unwrap());
+    images.here().import(files.as_slice(), &name, Default::default()).unwrap();
+    let with_image = node("").await;
+    with_image.fake.images.set(images).unwrap();
+
+    let declared = swarm_native::needs().into_iter().chain(swarm_docker::needs());
+    let mut routes = Vec::from_iter(declared.map(|(method, path, _)| format!("{method} {path}")));
+    routes.extend(kubernetes_routes(&shared).await);
+    let mut findings = Vec::new();
+    // Only a hub can put another namespace on its sites.
+    routes.iter_mut().for_each(|it| *it = it.replace("/shop/fleets", "/default/fleets"));
+    for route in routes.iter().filter(|it| it.starts_with('P')) {
+        let sample = sample(route);
+        let is_valid = sample.as_object().unwrap().keys().any(|it| it != "Labels");
+        let medias = match route.starts_with("PATCH") {
+            true if ["configmaps", "serviceaccounts", "widgets"]
+                .iter()
+                .any(|it| route.contains(it)) =>
+            {
+                &PATCHES[usize::from(route.contains("widgets"))..]
+            }
+            true if route.contains("deployments") || route.contains("/services/") => &PATCHES[..2],
+            true if is_valid => &PATCHES[1..2],
+            true => &PATCHES[..1],
+            false => &[JSON],
+        };
+        let shared = if is_valid { &with_image } else { &shared };
+        for media in medias {
+            let case = Case { team, shared, route, media, is_valid, cost };
+            findings.extend(Box::pin(case.findings(&sample, size, noise)).await);
+        }
+    }
     findings
 }
 
 #[test]
 fn ten_times_the_body_takes_at_most_15_times_the_allocations() {
-    counted(async |team| assert_eq!(findings(team, 15, |bytes, _| bytes).await, [""; 0]));
+    // A list that doubles has the same slack at 17 and at 170 entries.
+    counted(async |team| {
+        assert_eq!(findings(team, (17, 32 << 10), |bytes, _| bytes).await, [""; 0])
+    });
 }
 
 #[test]
 #[ignore = "finds searches that allocate nothing, but takes minutes and needs an idle machine"]
 fn ten_times_the_body_takes_at_most_15_times_the_processor_time() {
-    let micros = |_, time: Duration| usize::try_from(time.as_micros()).unwrap() + 2000;
-    counted(async |team| assert_eq!(findings(team, 300, micros).await, [""; 0]));
+    let micros = |_, time: Duration| usize::try_from(time.as_micros()).unwrap();
+    counted(async |team| assert_eq!(findings(team, (300, 50_000), micros).await, [""; 0]));
 }
