@@ -344,14 +344,17 @@ impl Case<'_> {
         if self.is_valid && least.0 / 100 != 2 {
             findings.push(format!("{route} {media}: the sample is outdated: {}", least.0));
         }
-        let grows = |[fixed, small, large]: [usize; 3]| {
-            large.saturating_sub(fixed) > 15 * small.saturating_sub(fixed) + noise
+        let grows = |[least, small, large]: [(u16, usize); 3]| {
+            // A body that is refused shares no fixed cost with one that is accepted. Fixed costs vary, so a tenth
+            // of the small cost always counts as growth.
+            let fixed = if least.0 == small.0 { least.1.min(small.1 / 10 * 9) } else { 0 };
+            large.1.saturating_sub(fixed) > 15 * (small.1 - fixed) + noise
         };
         for place in &all {
-            let cost = async |size| self.measure(&grown(sample, place, size)).await.1;
+            let cost = async |size| self.measure(&grown(sample, place, size)).await;
             let (small, large) = (cost((size, 8)).await, cost((10 * size, 80)).await);
-            // A suspect is measured again, with its own smallest form: a refusal may cost less than the sample.
-            if grows([least.1.min(small), small, large])
+            // A suspect is measured again, with its own smallest form.
+            if grows([(small.0, least.1), small, large])
                 && let costs =
                     [cost((1, 0)).await, cost((size, 8)).await, cost((10 * size, 80)).await]
                 && grows(costs)
@@ -416,7 +419,7 @@ fn ten_times_the_body_takes_at_most_15_times_the_allocations() {
 }
 
 #[test]
-#[ignore = "finds searches that allocate nothing, but takes minutes and needs an idle machine"]
+#[ignore = "finds searches that allocate nothing, but takes a minute and needs an idle machine"]
 fn ten_times_the_body_takes_at_most_15_times_the_processor_time() {
     let micros = |_, time: Duration| usize::try_from(time.as_micros()).unwrap();
     counted(async |team| assert_eq!(findings(team, (300, 50_000), micros).await, [""; 0]));
