@@ -411,6 +411,7 @@ impl World {
             change if follows_a_waiting_task(&view, &plan, change) => true,
             change if uses_freed_room(&before, &view, &plan, change) => true,
             change if leaves_for_a_port(&view, &plan, change) => true,
+            change if yields_to_a_delayed_task(&view, &plan, change) => true,
             change if leaves_at_last(&view, &plan, change) => true,
             change if has_anothers_permit(&view, &plan, change) => true,
             change if retries_after_a_move(&view, &plan, change) => true,
@@ -560,6 +561,19 @@ fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
         _other => false,
     });
     follows && node.is_some_and(|node| node.spec.availability == Availability::Drain)
+}
+
+/// Whether `change` makes room for a delayed restart that `plan` has created without a node.
+fn yields_to_a_delayed_task(view: &View, plan: &Plan, change: &Change) -> bool {
+    let Change::Yield { task, .. } = change else { return false };
+    let task = &view.tasks[task];
+    plan.changes.iter().any(|change| match change {
+        Change::CreateTask(new) => {
+            let waits = new.node.is_none() && new.not_before.is_some();
+            waits && (new.service, new.slot) == (task.service, task.slot)
+        }
+        _other => false,
+    })
 }
 
 /// Whether `change` of the second plan `again` belongs to a placement that takes two rounds. The replacement of an
