@@ -17,7 +17,7 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
 use crate::draft::Draft;
-use crate::round_context::{Gate, Gates, Host, RoundContext};
+use crate::round_context::{Gate, Gates, Host, RoundContext, is_current};
 use crate::scope::Scope;
 use crate::{anchoring, dependencies, lifecycle, restart};
 
@@ -78,8 +78,9 @@ impl<'a> RoundInput<'a> {
         // The replacement of a task that has run does not wait for dependencies.
         let gated = view.waiting.iter().filter_map(|task| view.tasks.get(task));
         let has_run = |task: &Task| {
-            let service = view.services.get(&task.service);
-            service.is_some_and(|service| anchoring::has_run(view, service, task.slot))
+            let Some(service) = view.services.get(&task.service) else { return false };
+            let former = (!is_current(task, service)).then(|| view.former(service)).flatten();
+            anchoring::has_run(view, former.as_ref().unwrap_or(service), task.slot)
         };
         ids.extend(gated.filter(|it| shut(&it.service) && has_run(it)).map(|task| task.service));
         let mut survey = Self { services: Vec::new(), strays: Vec::new(), gates };
