@@ -81,7 +81,7 @@ impl Lock {
 
     /// Ends when the node is unlocked.
     pub(crate) async fn opened(&self, ask_hub: AskHub) {
-        let managers = || self.file.managers.iter().copied().collect();
+        let managers = || self.file.managers.to_vec();
         let (notice, authority) = ((self.node, Absence::Locked), self.file.authority.as_slice());
         let announcing = absence::announce(&self.dir, notice, authority, &managers);
         let mut all = vec![self.opened.cancelled().boxed(), announcing.boxed()];

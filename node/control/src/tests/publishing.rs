@@ -371,7 +371,7 @@ fn a_node_that_joins_during_an_update_fails_no_task_that_has_waited_for_it() {
             spec.task_template.force_update += 1;
         });
         cluster.settle_now();
-        cluster.now = cluster.now.after(std::time::Duration::from_secs(60));
+        cluster.now = cluster.now.after(Duration::from_secs(60));
         cluster.add_node();
         cluster.settle();
         let over = state(&cluster, web);
