@@ -141,6 +141,19 @@ pub trait Members: Send + Sync + 'static {
     }
 }
 
+/// The packets that one connection has sent since it was opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Packets {
+    /// The other end.
+    pub node: NodeId,
+    /// Tells the connection from the other open ones.
+    pub connection: usize,
+    /// The number of all packets.
+    pub sent: u64,
+    /// The number of those that the other end has not received, although later ones have arrived.
+    pub lost: u64,
+}
+
 /// A node that belongs to another epoch of the same cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Foreign {
@@ -336,6 +349,11 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// The bytes that were received and sent since the start, with the headers of IP.
     fn traffic(&self) -> (u64, u64) {
         (0, 0)
+    }
+
+    /// The packets of each connection that this node has opened.
+    fn packets(&self) -> Vec<Packets> {
+        Vec::new()
     }
 
     /// The node's way out over TCP, and its TCP port. The links of sites use them too.

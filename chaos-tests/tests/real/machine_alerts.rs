@@ -106,6 +106,32 @@ async fn firewalls_and_an_address_without_a_holder_are_problems_until_they_are_m
     site.shows(&absent("address-unheld"), "none").await.map(drop)
 }
 
+#[test(needs(LONG, SITE, NFT))]
+async fn a_lossy_link_and_a_deleted_volume_are_problems_until_they_are_mended() -> Result<()> {
+    let lab = Lab::start(1, 1).await?;
+    let site = &lab.hub;
+    site.image("app:1", "exec /bin/busybox sleep 9999", 0).await?;
+    site.run(
+        "swarm alert settings --group 5s
+        swarm service create --name db --constraint node.role==manager --mount source=files,target=/a app:1 /bin/app",
+    )
+    .await?;
+
+    let lossy =
+        "nft 'add table inet own; add chain inet own in { type filter hook input priority 0; }
+        add rule inet own in meta l4proto udp numgen random mod 10 < 4 drop'";
+    site.output_on(1, lossy).await?.ok()?;
+    site.shows("swarm alert ls", "The network between nodes loses packets").await?;
+    site.output_on(1, "nft delete table inet own").await?.ok()?;
+    site.shows(&absent("link-lossy"), "none").await?;
+
+    let files = "files=$(swarm volume inspect files --format '{{.Mountpoint}}');";
+    site.run(&format!("{files} mv $files $files.away")).await?;
+    site.shows("swarm alert ls", "Service db has lost its data").await?;
+    site.run(&format!("{files} mv $files.away $files")).await?;
+    site.shows(&absent("cannot-restart"), "none").await.map(drop)
+}
+
 #[test]
 async fn an_only_manager_tells_that_its_daemon_keeps_restarting() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;

@@ -66,7 +66,9 @@ use crate::address_book::AddressBook;
 use crate::ca::Identity;
 use crate::rpc::{Lane, Method};
 use crate::task::TaskGroup;
-use crate::transport::{CallError, Handler, Members, Membership, MessageStream, Path, Transport};
+use crate::transport::{
+    CallError, Handler, Members, Membership, MessageStream, Packets, Path, Transport,
+};
 use crate::tunnel::switch::Way;
 use crate::tunnel::{Internet, Service, TcpPort};
 
@@ -364,6 +366,10 @@ impl Transport for Mesh {
     fn traffic(&self) -> (u64, u64) {
         let (received, sent) = &self.shared.switch.traffic;
         (received.load(Ordering::Relaxed), sent.load(Ordering::Relaxed))
+    }
+
+    fn packets(&self) -> Vec<Packets> {
+        self.shared.pool.packets()
     }
 
     fn tunnels(&self) -> Option<(Arc<dyn Internet>, Arc<TcpPort>)> {

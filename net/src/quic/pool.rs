@@ -12,6 +12,7 @@ use swarm_model::id::NodeId;
 use super::codes;
 use super::link::Link;
 use crate::rpc::Lane;
+use crate::transport::Packets;
 use crate::tunnel::switch::Way;
 
 #[derive(Default)]
@@ -90,6 +91,22 @@ impl Pool {
     pub(crate) fn all(&self) -> Vec<Connection> {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.values().filter_map(|link| link.live()).collect()
+    }
+
+    /// The packets of every live connection.
+    pub(crate) fn packets(&self) -> Vec<Packets> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let counted = links.values().filter_map(|link| {
+            let live = link.live()?;
+            let (connection, path) = (live.stable_id(), live.stats().path);
+            Some(Packets {
+                node: link.node,
+                connection,
+                sent: path.sent_packets,
+                lost: path.lost_packets,
+            })
+        });
+        counted.collect()
     }
 
     /// Called when this node has a new certificate.

@@ -52,6 +52,8 @@ pub enum Obstacle {
     Distrust(String),
     /// The source of a bind mount, a device or the program is gone.
     MissingPath(String),
+    /// The directory of the volume with this name is gone.
+    LostVolume(String),
 }
 
 /// The certificate in a secret.
@@ -88,6 +90,8 @@ pub struct MachineFacts {
     pub kernel_tables: Vec<(&'static str, (u64, u64))>,
     /// The daemon or a service, with the total and the available file descriptors of its process.
     pub open_files: Vec<(String, (u64, u64))>,
+    /// The name of each other node, and the percentage of the recent packets to it that were lost.
+    pub packet_losses: Vec<(String, u64)>,
     /// What has stopped working.
     pub faults: Vec<Fault>,
     /// The namespace and the name of each service with an obstacle.
@@ -115,6 +119,7 @@ pub fn machine_problems(
     facts.disks.iter().for_each(|it| report.disk(it));
     facts.faults.iter().for_each(|it| report.fault(it));
     report.resources(facts);
+    report.links(facts);
     report.upkeep(facts, now);
     report.obstacles(facts);
     report.secrets(facts, now);
@@ -293,6 +298,22 @@ impl Report<'_> {
         }
     }
 
+    /// The measured loss swings widely, so a reported one lasts until it is below half of the threshold.
+    fn links(&mut self, facts: &MachineFacts) {
+        let (kind, percent) = ((AlertRule::LinkLossy, ""), self.threshold(AlertRule::LinkLossy));
+        let limit = if self.is_reported(kind.0, kind.1) { percent.div_ceil(2) } else { percent };
+        let lossy = facts.packet_losses.iter().filter(|(_, lost)| *lost >= u64::from(limit));
+        let nodes = Vec::from_iter(lossy.map(|(name, _)| name.as_str()));
+        if !nodes.is_empty() {
+            let texts: [&str; _] = [
+                "The network between nodes loses packets",
+                &format!("{percent}% or more of the packets to {} are lost", nodes.join(", ")),
+                "Check the cables, the radio links and the switches of these nodes.",
+            ];
+            self.add(kind, texts, Verb::NetworkStatus.alone());
+        }
+    }
+
     fn upkeep(&mut self, facts: &MachineFacts, now: Timestamp) {
         let (doctor, sinks) = (Verb::Doctor.alone(), Verb::Sinks.alone());
         if let Some((issued, expires)) = facts.certificate
@@ -383,6 +404,13 @@ impl Report<'_> {
                     format!("{path} no longer exists"),
                     "Bring it back, or change the service.",
                     Verb::ServiceTasks.within(namespace, service),
+                ),
+                Obstacle::LostVolume(volume) => (
+                    format!("{namespace} volume {volume}"),
+                    format!("Service {} has lost its data", problem::qualified(namespace, service)),
+                    format!("the directory of volume {volume} was deleted, or its disk is gone"),
+                    "Bring the directory back, or restore the volume from a backup.",
+                    Verb::InspectVolume.within(namespace, volume),
                 ),
             };
             self.add((AlertRule::CannotRestart, &part), [&what, &cause, step], advice);

@@ -145,6 +145,7 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::ProviderFailing => "a manager cannot use the identity provider",
         AlertRule::ObjectPending => "a Kubernetes object lacks what it needs",
         AlertRule::DataDiverged => "a snapshot may have writes that its volume lacks",
+        AlertRule::LinkLossy => "#% of the packets between two nodes are lost",
     };
     text.replace('#', &threshold.to_string())
 }

@@ -13,6 +13,7 @@ use swarm_model::view::View;
 use crate::advice::Verb;
 use crate::policy::Policy;
 use crate::problem;
+use crate::restarts::crashed_at;
 
 /// A daemon has recovered when it has run for this time.
 const RECOVERY: Duration = Duration::from_secs(900);
@@ -56,8 +57,21 @@ impl Starts {
         }
     }
 
-    /// The nodes whose daemon keeps restarting.
-    pub fn problems(&self, view: &View, now: Timestamp) -> Vec<AlertProblem> {
+    /// Adds the nodes whose daemon keeps restarting to `all`. They absorb the restarts of their tasks, unless
+    /// these crash.
+    pub fn add_problems(&self, view: &View, now: Timestamp, all: &mut Vec<AlertProblem>) {
+        let nodes = self.problems(view, now);
+        for problem in all.iter_mut().filter(|it| it.rule == AlertRule::Restarts) {
+            let task = problem.task.and_then(|id| view.tasks.get(&id));
+            let node = task.filter(|it| crashed_at(it).is_none()).and_then(|it| it.node);
+            let cause =
+                node.map(AlertTarget::Node).filter(|it| nodes.iter().any(|own| own.target == *it));
+            problem.caused_by = problem.caused_by.or(cause);
+        }
+        all.extend(nodes);
+    }
+
+    fn problems(&self, view: &View, now: Timestamp) -> Vec<AlertProblem> {
         let settings = Policy(&view.alerts).rule(AlertRule::Restarts, None);
         let is_recent = |at: Timestamp| now.since(at) < RECOVERY;
         // The record of a node changes when its daemon starts.

@@ -6,11 +6,14 @@ use std::time::Duration;
 use swarm_alerts::{MachineFacts, Obstacle, Policy, machine_problems};
 use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{AlertEdit, AlertProblem, AlertRule};
+use swarm_model::id::NodeId;
 use swarm_model::namespace::Namespace;
+use swarm_model::node::Reachability;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
+use super::losses::Losses;
 use super::secrets::Certificates;
 use super::storage::{self, Storage};
 use super::{checkup, table};
@@ -32,6 +35,7 @@ pub(super) struct Machine {
     has_led: bool,
     certificates: Certificates,
     storage: Storage,
+    losses: Losses,
     measured_at: Option<Duration>,
     /// Whether the last measurement still needs its report.
     is_due: bool,
@@ -70,6 +74,7 @@ impl Machine {
         if self.measured_at.is_none_or(|it| uptime - it >= policy.interval() * PAUSE) {
             self.measured_at = Some(uptime);
             self.storage.begin(storage::paths(&metrics.data_dir, &tasks()));
+            self.losses.note(&metrics.transport.packets());
             self.is_due = true;
             return;
         }
@@ -112,7 +117,13 @@ impl Machine {
                 it.last_error.as_deref().unwrap_or("it refused them, or was away for too long");
             Some((it.last_loss_at?, format!("sink {}: {why}", it.name)))
         });
+        let is_up = |id: &NodeId| {
+            view.nodes.get(id).is_some_and(|it| it.status.reachability != Reachability::Down)
+        };
+        let (names, links) =
+            (NodeNames::of(view), self.losses.percentages().filter(|(id, _)| is_up(id)));
         MachineFacts {
+            packet_losses: links.map(|(id, lost)| (names.get(id).to_string(), lost)).collect(),
             memory: swarm_metrics::machine::memory().map(|it| (it.total, it.available)),
             certificate: Some((identity.issued_at(), identity.expires_at())),
             log_loss: losses.max(),

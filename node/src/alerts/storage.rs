@@ -20,7 +20,7 @@ use swarm_model::namespace::Namespace;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
-use swarm_volumes::mount_points;
+use swarm_volumes::{Volumes, mount_points};
 
 /// A file system, as seen from one path.
 #[derive(Debug, Clone)]
@@ -75,6 +75,8 @@ pub(super) struct Purpose {
     is_share: bool,
     /// A service whose running task needs the path for its next start.
     needed_by: Option<(Namespace, String)>,
+    /// The name of the volume, if the path is its directory.
+    files_of: Option<String>,
 }
 
 fn is_written(volume: &VolumeSource) -> bool {
@@ -84,7 +86,7 @@ fn is_written(volume: &VolumeSource) -> bool {
 
 /// The paths of `tasks`.
 pub(super) fn paths(data_dir: &Path, tasks: &[(&Service, &Task)]) -> BTreeMap<PathBuf, Purpose> {
-    let mut all = BTreeMap::<PathBuf, Purpose>::new();
+    let (mut all, volumes) = (BTreeMap::<PathBuf, Purpose>::new(), Volumes::new(data_dir));
     // Only the task knows the path behind a template.
     let is_known = |path: &str| path.starts_with('/') && !path.contains("{{");
     for (Service { spec, .. }, task) in tasks {
@@ -114,8 +116,17 @@ pub(super) fn paths(data_dir: &Path, tasks: &[(&Service, &Task)]) -> BTreeMap<Pa
                             purpose.is_share = own.is_share();
                             purpose
                         }
-                        // This directory may be a disk of its own.
-                        None => all.entry(data_dir.join("volumes")).or_default(),
+                        None => {
+                            let is_kept = task.status.runs() && !it.name.is_empty();
+                            if let Some(id) = it.volume.filter(|_| is_kept) {
+                                let own = all.entry(volumes.files_path(id)).or_default();
+                                own.needed_by =
+                                    Some((spec.namespace.clone(), spec.name.to_string()));
+                                own.files_of = Some(it.name.clone());
+                            }
+                            // This directory may be a disk of its own.
+                            all.entry(data_dir.join("volumes")).or_default()
+                        }
                     };
                     purpose.holds_data |= is_written(it);
                 }
@@ -257,7 +268,10 @@ impl Purpose {
     fn add_failure(&self, path: &Path, name: String, error: &io::Error, facts: &mut MachineFacts) {
         let why = error.to_string();
         if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
-            let gone = Obstacle::MissingPath(path.display().to_string());
+            let gone = match self.files_of.clone() {
+                Some(volume) => Obstacle::LostVolume(volume),
+                None => Obstacle::MissingPath(path.display().to_string()),
+            };
             let user = self.needed_by.clone();
             facts.obstacles.extend(user.map(|(namespace, service)| (namespace, service, gone)));
         } else if error.kind() == ErrorKind::PermissionDenied {

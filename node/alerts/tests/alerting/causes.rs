@@ -25,7 +25,8 @@ use swarm_model::rollout::RolloutSpec;
 use swarm_model::runtime::NetworkReference;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::share::Share;
-use swarm_model::task::{Task, TaskStatus};
+use swarm_model::task::{ExitStatus, Task, TaskStatus};
+use swarm_model::task_state::ObservedState;
 
 use crate::NOTHING;
 use crate::promises::{check, report};
@@ -138,6 +139,25 @@ fn a_daemon_that_keeps_restarting_gives_one_message_and_a_few_reboots_give_none(
     assert_eq!(site.told(), ["restarts n1"]);
     site.run(1500);
     assert_eq!(site.told(), ["restarts n1", "-restarts n1"]);
+}
+
+#[test]
+fn a_boot_loop_absorbs_the_restarts_of_tasks_that_do_not_crash() {
+    for (code, expect) in
+        [(None, &["restarts n1"][..]), (Some(3), &["restarts n1", "restarts web"])]
+    {
+        let mut site = Site::new(1);
+        site.create(service("web", 1, "good"));
+        site.run(30);
+        for _ in 0..9 {
+            let ended = TaskStatus::new(ObservedState::Failed, site.now(), "ended");
+            let exit = Some(ExitStatus { code, ..ExitStatus::default() });
+            change(&mut site, |it| *it = TaskStatus { exit, ..ended });
+            restart_daemon(&mut site);
+            site.run(70);
+        }
+        assert_eq!(site.told(), expect);
+    }
 }
 
 #[test]

@@ -308,6 +308,11 @@ fn each_resource_of_a_machine_gives_one_message() {
             MachineFacts { obstacles: obstacles(Obstacle::MissingPath("/srv".into())), ..none() },
             "cannot-restart cluster",
         ),
+        (
+            1,
+            MachineFacts { obstacles: obstacles(Obstacle::LostVolume("db".into())), ..none() },
+            "cannot-restart cluster",
+        ),
     ] {
         let mut site = Site::new(2);
         report(&mut site, &NODES[..nodes], &facts);
@@ -339,6 +344,7 @@ fn each_fault_of_a_machine_gives_one_message() {
             broken(Fault::Provider { issuer: text("a"), why: text("") }),
             "provider-failing cluster",
         ),
+        (2, MachineFacts { packet_losses: vec![(text("n3"), 40)], ..none() }, "link-lossy cluster"),
         (1, MachineFacts { open_files, ..none() }, "kernel-limit n1"),
         (1, MachineFacts { kubeconfig, ..none() }, "certificate n1"),
     ] {

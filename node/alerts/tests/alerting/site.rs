@@ -178,7 +178,7 @@ impl Site {
             let view = Arc::new(self.view().clone());
             self.problems = self.leader.0.problems(&view, &self.announced, now);
             self.starts.note(&view, now);
-            self.problems.extend(self.starts.problems(&view, now));
+            self.starts.add_problems(&view, now, &mut self.problems);
             has_problem |= !self.problems.is_empty();
             if let Some(step) = self.leader.1.step(&view.alerts, &self.problems, now, self.uptime) {
                 self.edit(AlertEdit::Step(step));

@@ -38,7 +38,7 @@ pub fn problems(
     if let Some(source) = around.source {
         all.iter_mut().for_each(|it| source.absences().explain(view, it, now));
         all.extend(source.problems(&view.alerts));
-        all.extend(source.starts().problems(view, now));
+        source.starts().add_problems(view, now, &mut all);
     }
     all
 }

@@ -126,6 +126,7 @@ rules! {
     ProviderFailing "provider-failing" Machines Warning 180 None;
     ObjectPending   "object-pending"   Cluster Warning  300 None;
     DataDiverged    "data-diverged"    Cluster Warning  0   None;
+    LinkLossy       "link-lossy"       Machines Warning 300 Some(20);
 }
 
 impl AlertRule {
