@@ -1,9 +1,12 @@
 //! Pages of lists, and watches that begin at the revision of a list.
 
-use anyhow::{Result, ensure};
-use serde_json::Value;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::os::unix::net::UnixStream;
 
-use super::api::select;
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::api::{JSON, select};
 use super::manifests::object;
 use super::node::{Node, with_node};
 use super::shell::matches;
@@ -94,4 +97,40 @@ fn a_watch_gets_the_changes_since_its_list(node: &Node) -> Result<()> {
     matches(&all, "k8s.io/initial-events-end")?;
     node.says_all(&watch("resourceVersion=1"), &[r#""code":410"#, r#""reason":"Expired""#])?;
     node.refuses(&watch("resourceVersion=x"), "not a resourceVersion")
+}
+
+#[test(needs(SITE, KUBECTL))]
+fn an_unread_list_keeps_its_revision_until_the_feed_drops_it() -> Result<()> {
+    with_node(|node| {
+        let change = |rounds: std::ops::Range<u32>| {
+            for (round, number) in rounds.flat_map(|it| (10..40).map(move |own| (it, own))) {
+                let (name, third) = (format!("m{number}"), (number % 3 == 0).to_string());
+                let map = json!({"apiVersion": "v1", "kind": "ConfigMap",
+                    "metadata": {"name": name, "labels": {"third": third}},
+                    "data": {"round": round.to_string(), "fill": "x".repeat(200_000)}});
+                let (method, target) = match round {
+                    0 => ("POST", "configmaps".to_owned()),
+                    _ => ("PUT", format!("configmaps/{name}")),
+                };
+                let answer = node.send(method, &target, JSON, map.to_string().as_bytes())?;
+                ensure!(answer.contains("resourceVersion"), "{answer}");
+            }
+            anyhow::Ok(())
+        };
+        let begin = || {
+            let mut socket = BufReader::new(UnixStream::connect(node.path("n0/kube.sock"))?);
+            let path = "/api/v1/namespaces/default/configmaps?labelSelector=third=false";
+            write!(socket.get_mut(), "GET {path} HTTP/1.0\r\n\r\n")?;
+            socket.by_ref().lines().map_while(Result::ok).find(String::is_empty);
+            anyhow::Ok(socket)
+        };
+        change(0..1)?;
+        let (slow, too_slow) = (begin()?, begin()?);
+        change(1..2)?;
+        let list: Value = serde_json::from_reader(slow)?;
+        ensure!(select(&list, "/items/*/data/round") == ["0"; 20]);
+        change(2..6)?;
+        ensure!(serde_json::from_reader::<_, Value>(too_slow).is_err_and(|it| it.is_eof()));
+        Ok(())
+    })
 }

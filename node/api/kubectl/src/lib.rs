@@ -47,6 +47,7 @@ mod hub_kinds;
 mod hub_watch;
 mod invalid;
 mod item;
+mod list;
 mod logs;
 mod manifests;
 mod metrics;

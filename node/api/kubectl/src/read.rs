@@ -14,15 +14,13 @@ use crate::excerpt::Excerpt;
 use crate::feed::Feed;
 use crate::filter::Filter;
 use crate::item::Item;
-use crate::output::{Output, Versioned};
+use crate::list::{List, Position};
+use crate::output::Output;
 use crate::page::{self, Page};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
-use crate::{custom, show, tenant_storage, watch};
-
-/// About the size of the pieces of a list.
-const PIECE_BYTES: usize = 60 << 10;
+use crate::{custom, show, tenant_quota, tenant_storage, watch};
 
 /// Answers a GET request.
 ///
@@ -36,7 +34,7 @@ pub(crate) async fn answer(call: Call, target: Target) -> Result<Reply, Error> {
     if call.is("watch") && !call.is("sendInitialEvents") || version <= reading.view().revision.0 {
         return match (call.is("watch"), target.name.is_empty()) {
             (true, _) => watch::start(&call, &target, version, filter, output).boxed().await,
-            (false, true) => list(&call, &target, &reading, &filter, output).boxed().await,
+            (false, true) => list(&call, &target, &reading, filter, output).boxed().await,
             (false, false) => get(&call, &target, &reading, output).boxed().await,
         };
     }
@@ -57,8 +55,13 @@ pub(crate) async fn answer(call: Call, target: Target) -> Result<Reply, Error> {
 pub(crate) async fn objects(call: &Call, target: &Target) -> Result<Vec<Value>, Error> {
     let (filter, reading) = (Filter::of(call, target)?, call.node.read_cluster().await?.migrated());
     let found = candidates(call, target, &reading, &filter, &Page::default()).boxed().await?;
-    let (_, items) = found.ok_or_else(|| Error::internal("the node is catching up: try again"))?;
-    Ok(items.iter().filter(|it| filter.allows_item(it)).map(|it| it.value(it.version)).collect())
+    let found = found.ok_or_else(|| Error::internal("the node is catching up: try again"))?;
+    Ok(found
+        .items
+        .iter()
+        .filter(|it| filter.allows_item(it))
+        .map(|it| it.value(it.version))
+        .collect())
 }
 
 async fn get(
@@ -86,14 +89,22 @@ async fn get(
     Ok(reply::warned(reply::ok(&shown), output.warning.as_slice()))
 }
 
-/// The revision of a list, and the items that the filter still has to judge; `None` if the revision is too old.
+/// The items that the filter of a list still has to judge.
+struct Candidates {
+    revision: u64,
+    items: Vec<Arc<Item>>,
+    /// The shared feed, if the items come from it.
+    feed: Option<Subscription>,
+}
+
+/// `None` if the revision of `page` is too old.
 async fn candidates(
     call: &Call,
     target: &Target,
     reading: &Reading,
     filter: &Filter,
     page: &Page,
-) -> Result<Option<(u64, Vec<Arc<Item>>)>, Error> {
+) -> Result<Option<Candidates>, Error> {
     let keys = match filter.only_key().filter(|_| page.after.is_empty()) {
         Some(key) => (Bound::Included(key), Bound::Included(key)),
         None => (Bound::Excluded(&*page.after), Bound::Unbounded),
@@ -102,35 +113,40 @@ async fn candidates(
     // Without a quorum, the reading has what gossip says about the nodes, and no revision records that.
     if reading.is_stale() && page.revision.is_none_or(|it| it == revision) {
         let feed = Feed::new(reading, target.resource.kind(), &target.namespace).await;
-        return Ok(feed.items_at(revision, keys).map(|it| (revision, it)));
+        return Ok(feed.items_at(revision, keys).map(|items| Candidates {
+            revision,
+            items,
+            feed: None,
+        }));
     }
-    Ok(Subscription::open(&call.node, target, page.revision).await?.read(|entry, view| {
+    let feed = Subscription::open(&call.node, target, page.revision).await?;
+    let found = feed.read(|entry, view| {
         let revision =
             Some(page.revision.unwrap_or(view.revision.0)).filter(|it| *it <= view.revision.0)?;
         entry.mark_border(revision);
         Some((revision, entry.feed.items_at(revision, keys)?))
-    }))
+    });
+    Ok(found.map(|(revision, items)| Candidates { revision, items, feed: Some(feed) }))
 }
 
 async fn list(
     call: &Call,
     target: &Target,
     reading: &Reading,
-    filter: &Filter,
+    filter: Filter,
     mut output: Output,
 ) -> Result<Reply, Error> {
     let page = Page::of(&|name| call.get(name))?;
-    let Some((revision, mut all)) = candidates(call, target, reading, filter, &page).await? else {
+    let found = candidates(call, target, reading, &filter, &page).await?;
+    let Some(Candidates { revision, items: mut all, feed }) = found else {
         return Ok(reply::json(StatusCode::GONE, &page.expired()));
     };
     tenant_storage::add(&call.node, reading.view(), target.resource.kind(), &mut all).await;
     let (count, mut selected) = (all.len(), all.into_iter().filter(|it| filter.allows_item(it)));
-    let first = selected.by_ref().take(page.limit.unwrap_or(usize::MAX));
-    let items: Vec<Versioned> =
-        first.map(|it| (it.version, it)).map(|(version, it)| (it, version)).collect();
+    let items = Vec::from_iter(selected.by_ref().take(page.limit.unwrap_or(usize::MAX)));
     let mut metadata = json!({"resourceVersion": revision.to_string()});
     if let Some((last, _next)) = items.last().zip(selected.next()) {
-        metadata["continue"] = Page::token(Some(revision), &last.0.key).into();
+        metadata["continue"] = Page::token(Some(revision), &last.key).into();
         if filter.is_empty() {
             metadata["remainingItemCount"] = (count - items.len()).into();
         }
@@ -140,60 +156,24 @@ async fn list(
     let mut start = output.head(metadata).to_string();
     start.pop();
     start += if output.is_table { r#","rows":["# } else { r#","items":["# };
-    let may_fail = items.iter().any(|it| output.may_fail(&it.0));
-    let mut list = List { output, start: Some(start), items: items.into_iter() };
-    // A failure has to be known before the status is sent.
-    let mut whole = String::new();
-    while may_fail && let Some(piece) = list.next().await? {
-        whole += &piece;
-    }
-    let warning = list.output.warning.take();
-    let next = |mut list: List| async { Some((list.next().await.ok()??, list)) }.boxed();
-    let reply = match may_fail {
-        true => reply::document(StatusCode::OK, whole),
-        false => reply::stream("application/json", stream::unfold(list, next)),
+
+    // A failure has to be known before the status is sent, and the shared feed lacks the figures of quotas.
+    let is_whole =
+        items.iter().any(|it| output.may_fail(it)) || target.resource.kind() == tenant_quota::KIND;
+    let mut list = List::new(output, start, items);
+    let Some(feed) = feed.filter(|_| !is_whole) else {
+        let mut whole = String::new();
+        while let Some(piece) = list.next().await? {
+            whole += &piece;
+        }
+        return Ok(reply::warned(
+            reply::document(StatusCode::OK, whole),
+            list.warning().as_slice(),
+        ));
     };
+    list.release(Position { feed, filter, revision });
+    let warning = list.warning();
+    let next = |mut list: List| async { Some((list.next().await.ok()??, list)) }.boxed();
+    let reply = reply::stream("application/json", stream::unfold(list, next));
     Ok(reply::warned(reply, warning.as_slice()))
-}
-
-/// The unsent part of a list.
-struct List {
-    output: Output,
-    /// What comes before the next item; `None` after the end.
-    start: Option<String>,
-    items: std::vec::IntoIter<Versioned>,
-}
-
-impl List {
-    async fn next(&mut self) -> Result<Option<String>, Error> {
-        let Some(mut piece) = self.start.take() else { return Ok(None) };
-        let (mut items, mut bytes) = (Vec::new(), 0);
-        while bytes < PIECE_BYTES
-            && let Some(next) = self.items.next()
-        {
-            bytes += next.0.bytes() + 128;
-            items.push(next);
-        }
-        piece.reserve(bytes);
-        if self.output.is_verbatim(&items) {
-            for (item, version) in &items {
-                item.write(*version, &mut piece);
-                piece.push(',');
-            }
-        } else {
-            for object in self.output.objects(&items).await? {
-                piece +=
-                    &serde_json::to_string(&self.output.entry(object)).map_err(Error::internal)?;
-                piece.push(',');
-            }
-            tokio::task::yield_now().await;
-        }
-        if self.items.as_slice().is_empty() {
-            piece.truncate(piece.trim_end_matches(',').len());
-            piece += "]}";
-        } else {
-            self.start = Some(String::new());
-        }
-        Ok(Some(piece))
-    }
 }
