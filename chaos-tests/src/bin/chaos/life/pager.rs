@@ -115,8 +115,9 @@ impl World {
     pub(super) async fn await_message(&mut self, victim: usize, rule: &str) -> Result<()> {
         let (began, node) = (Stopwatch::start(), format!("Node {} ", self.machines[victim].name));
         while self.pager.is_judged {
-            let (expected, others): (Vec<_>, Vec<_>) = (self.pager.heard().open.values().cloned())
+            let (expected, others): (Vec<_>, Vec<_>) = (self.pager.heard().open.values())
                 .filter(|(own, _)| !own.starts_with("backup-") && own != "data-diverged")
+                .cloned()
                 .partition(|(own, summary)| own == rule && summary.starts_with(&node));
             let why = match (expected.len(), others.len()) {
                 (1, more) if more == 0 || self.pager.disturbances > 1 => break,
