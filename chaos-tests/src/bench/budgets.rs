@@ -1,6 +1,6 @@
 //! 32 clients of one tenant send its costliest requests to the leader of three managers, while another tenant
-//! reads. Now and then, the tenant also leaves 200 watches unread. A cgroup limits the leader to 256 MiB. `SWARM_SECONDS`
-//! shortens the five minutes.
+//! reads. Now and then, the tenant also leaves 200 watches unread, and builds an image of 120,000 files. A cgroup
+//! limits the leader to 256 MiB. `SWARM_SECONDS` shortens the five minutes.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::future::{join_all, join3, try_join_all};
+use futures::future::{join_all, join4, try_join_all};
 use http::Method;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
@@ -29,6 +29,8 @@ use crate::traffic::Namespace;
 
 const CLIENTS: usize = 32;
 const WATCHES: usize = 200;
+/// Just below the most that one `COPY` of a tenant can have.
+const FILES: usize = 120_000;
 const SECONDS: u64 = 300;
 const PATIENCE: Duration = Duration::from_secs(60);
 const MEMORY_MIB: u64 = 256;
@@ -36,6 +38,7 @@ const MEMORY_MIB: u64 = 256;
 const KEPT_MIB: u64 = 16;
 const JSON: &str = "application/json";
 const TAR: &str = "application/x-tar";
+const BUILT: (u16, &str) = (200, "sha256:");
 const ACCOUNTS: &str = "/api/v1/namespaces/shop/serviceaccounts";
 const MAPS: &str = "/api/v1/namespaces/blog/configmaps";
 const ROUTES: &str = "/apis/a.example/v1/namespaces/shop/routes";
@@ -100,9 +103,14 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     let began = Stopwatch::start();
     let clients = join_all((0..CLIENTS).map(|it| load(&shop, &requests, it, (&began, time))));
     let watches = unread_watches(&shop, (&began, time));
-    let (outcomes, watches, busy) = Box::pin(join3(clients, watches, reads(&blog, time))).await;
+    let builds = large_builds(&shop, (&began, time));
+    let (mut outcomes, watches, builds, busy) =
+        Box::pin(join4(clients, watches, builds, reads(&blog, time))).await;
     ensure!(node.info().await.is_ok(), "the leader has ended");
     report.note(&format!("budgets: {} watches were left unread", watches?));
+    let builds = builds?;
+    report.note(&format!("budgets: large builds: {builds:?}"));
+    outcomes.push(builds);
     check(report, outcomes.concat())?;
     sleep(Duration::from_secs(3)).await;
 
@@ -203,10 +211,17 @@ fn links() -> Result<Vec<u8>> {
     Ok(part.finish()?.repeat(20))
 }
 
-/// The request for a build of `text`, with one directory as its context.
-fn build(text: &str) -> Result<Vec<u8>> {
-    let mut body = tar::Builder::new(format!("{}\n", json!({"Text": text})).into_bytes());
+/// The request for a build of `text` as the image `tag`. Its context has one directory with empty `files`.
+fn build(tag: &str, text: &str, files: usize) -> Result<Vec<u8>> {
+    let options = json!({"Text": text, "Tags": [tag], "NoCache": true});
+    let mut body = tar::Builder::new(format!("{options}\n").into_bytes());
     body.append_dir("a", std::env::temp_dir())?;
+    let mut header = tar::Header::new_gnu();
+    header.set_mode(0o644);
+    header.set_size(0);
+    for number in 0..files {
+        body.append_data(&mut header, format!("a/{number}"), std::io::empty())?;
+    }
     Ok(body.into_inner()?)
 }
 
@@ -259,7 +274,19 @@ fn requests() -> Result<Vec<Request>> {
         Request::new(&format!("POST {maps}"), yaml, aliases(320), too_many),
         Request::new("POST /services/create", JSON, wide(7900), (400, "")),
         Request::new("POST /v1/images/load", TAR, links()?, (400, "limit of 2 MiB")),
-        Request::new("POST /v1/images/build", TAR, build(&dockerfile)?, (200, "expand to more")),
+        Request::new(
+            "POST /v1/images/build",
+            TAR,
+            build("long", &dockerfile, 0)?,
+            (200, "expand to more"),
+        ),
+        Request::new(
+            "POST /v1/images/build",
+            TAR,
+            build("wide", "FROM scratch\nEXPOSE 1-60000", 0)?,
+            BUILT,
+        ),
+        Request::new("GET /images/wide/json", JSON, "", (200, "60000/tcp")),
         Request::new("POST /v1/deploy?dry-run=true", JSON, compose(150), (200, "Errors")),
         Request::new("POST /v1/deploy?dry-run=true", JSON, compose(5000), (200, "MiB")),
     ])
@@ -343,6 +370,22 @@ async fn unread_watches(server: &Server, (began, time): (&Stopwatch, Duration)) 
         }
         sleep(time / 30).await;
     }
+}
+
+/// Builds an image of many files, with pauses.
+async fn large_builds(
+    server: &Server,
+    (began, time): (&Stopwatch, Duration),
+) -> Result<Vec<Outcome>> {
+    let body = build("many", "FROM scratch\nCOPY a /a", FILES)?;
+    let (request, mut outcomes) =
+        (Request::new("POST /v1/images/build", TAR, body, BUILT), Vec::new());
+    while began.elapsed() < time {
+        outcomes.push(Box::pin(send(server, &mut None, request.clone())).await);
+        sleep(time / 5).await;
+    }
+    ensure!(outcomes.contains(&Outcome::Expected), "no large build has passed: {outcomes:?}");
+    Ok(outcomes)
 }
 
 /// The times of a small read, a hundred times a second. The reader has a thread of its own: on that of the costly
