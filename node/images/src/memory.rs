@@ -52,6 +52,11 @@ impl Memory {
         self.0.is_some()
     }
 
+    /// The reserved bytes of a tenant.
+    pub fn used(&self) -> usize {
+        self.0.as_ref().map_or(0, |it| *it.used())
+    }
+
     /// Counts the new reservations of this thread here, until the result is dropped. Only for threads that may
     /// block.
     pub fn enter(&self) -> Entered {

@@ -22,6 +22,13 @@ impl Pass {
         all.of_tenant(self.rights().tenant(Some(namespace)))
     }
 
+    /// The bytes of memory that the archives, layers and builds of the caller's own tenant take on this node.
+    pub fn memory_of_images(&self) -> usize {
+        let tenant = self.rights().tenant(self.rights().home_tenant().as_ref());
+        let store = self.gate.backend.images().and_then(|it| it.existing(tenant));
+        store.map_or(0, |it| it.here().memory().used())
+    }
+
     /// Decides whether a spec for `namespace` may make the node contact registries, before its change is judged.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ use swarm_runtime::process::allocator::Allocator;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::limit::Limit;
 use super::shares::{Permit, Share, Shares, UNSENT_MAX, lock};
@@ -30,6 +30,11 @@ const INLINE_BYTES: usize = 256 << 10;
 const COPIES: usize = 6;
 /// After a request of this weight or time, free memory returns to the kernel.
 const LARGE: (usize, Duration) = (1 << 20, Duration::from_millis(20));
+
+/// The memory that a tenant's images may take without any effect on its requests.
+const IMAGES_FREE_BYTES: usize = 16 << 20;
+/// How often a waiting request or stream checks whether its party has room again.
+pub(super) const RECHECK: Duration = Duration::from_millis(50);
 
 /// A shorter poll is free.
 const SLOW: Duration = Duration::from_millis(1);
@@ -150,7 +155,10 @@ impl Budget {
     }
 
     fn lacks_memory(&self, share: &Share) -> ApiError {
-        self.crowded(&format!("{} MiB of memory for open requests", share.memory.size >> 10))
+        self.crowded(&format!(
+            "{} MiB of memory for open requests and builds",
+            share.memory.size >> 10
+        ))
     }
 
     pub(super) fn check_unsent(&self) -> Result<(), ApiError> {
@@ -158,6 +166,22 @@ impl Budget {
             true => Err(self.crowded(&format!("{} MiB of unread responses", UNSENT_MAX >> 20))),
             false => Ok(()),
         }
+    }
+
+    /// Awaits a part of the party's memory, and then until the images of its tenant leave room for it. Their work
+    /// cannot wait in the same queue: it lasts long, and grows while it runs.
+    async fn memory(&self, share: &Share, part: impl Future<Output = Permit>) -> Permit {
+        let of_images = || self.pass.memory_of_images().saturating_sub(IMAGES_FREE_BYTES) >> 10;
+        let with_room = async {
+            let part = part.await;
+            while self.limited.is_some()
+                && share.memory.used() + of_images() > share.memory.size as usize
+            {
+                sleep(RECHECK).await;
+            }
+            part
+        };
+        self.queued(with_room).await
     }
 
     async fn reserve(&self, more: Weight, patience: Duration) -> Result<(), ApiError> {
@@ -172,7 +196,8 @@ impl Budget {
             (held.weight, old)
         };
         let (share, is_limited) = (self.share(), self.limited.is_some());
-        let memory = self.queued(share.exchange(&share.memory, old, (COPIES * weight) >> 10));
+        let memory =
+            self.memory(&share, share.exchange(&share.memory, old, (COPIES * weight) >> 10));
         match timeout(if is_limited { patience } else { COURTESY }, memory).await {
             Ok(memory) => lock(&self.held).memory = memory,
             Err(_late) if !is_limited => {}
@@ -277,7 +302,7 @@ pub(crate) async fn exclusively<T>(
     };
     let share = budget.share();
     lock(&budget.held).memory = Permit::default();
-    let all = timeout(PATIENCE, budget.queued(share.memory.take_own())).await;
+    let all = timeout(PATIENCE, budget.memory(&share, share.memory.take_own())).await;
     let all = all.map_err(|_late| budget.lacks_memory(&share))?;
     {
         let mut held = lock(&budget.held);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use axum::response::{IntoResponse as _, Response};
@@ -19,11 +18,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-use super::request::{Budget, FREE_BYTES, PATIENCE};
+use super::request::{Budget, FREE_BYTES, PATIENCE, RECHECK};
 use super::shares::Share;
 
-/// How often a waiting stream checks whether its party has room again.
-const RECHECK: Duration = Duration::from_millis(50);
 /// When the unsent bytes have fallen by this much, free memory returns to the kernel.
 const TRIM_BYTES: usize = 4 << 20;
 

@@ -6,7 +6,7 @@ use axum::response::Response;
 use http::StatusCode;
 use swarm_images::{Digest, Error, Reference};
 
-use super::image_names::{failed, images, with_images};
+use super::image_names::{failed, images, transferring};
 use crate::errors::ApiError;
 use crate::serving::answer;
 use crate::serving::archives::BodyReader;
@@ -50,7 +50,6 @@ pub(crate) async fn write(
     };
     let tags: Vec<_> =
         params.allow(&["name"])?.texts("name").into_iter().map(tag).collect::<Result<_, _>>()?;
-    let _permit = images(&api)?.transfer_permit().await;
     let store = move |images: &swarm_images::Images| {
         let (digest, size) = images.receive_blob(&mut body).map_err(failed)?;
         let named = if tags.is_empty() { Ok(()) } else { images.receive_image(digest, &tags) };
@@ -63,5 +62,5 @@ pub(crate) async fn write(
             },
         )
     };
-    Ok(answer::json(StatusCode::OK, &with_images(&api, store).await?))
+    Ok(answer::json(StatusCode::OK, &transferring(&api, store).await?))
 }

@@ -7,6 +7,7 @@ use swarm_model::namespace::Namespace;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::process::allocator::Allocator;
 
+use crate::budget;
 use crate::errors::ApiError;
 use crate::state::Api;
 
@@ -26,7 +27,8 @@ pub(crate) fn images_in(api: &Api, namespace: &Namespace) -> Result<NodeImages, 
     api.backend.images(namespace).map_err(ApiError::unavailable)
 }
 
-/// Runs `work` with the images of this node, in a thread that may block.
+/// Runs `work` with the images of this node, on a thread of the caller's party. Even a small request can make it
+/// parse a large configuration.
 ///
 /// # Errors
 /// The errors of `work`.
@@ -35,11 +37,11 @@ pub(crate) async fn with_images<T: Send + 'static>(
     work: impl FnOnce(&Images) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let images = images(api)?.here().clone();
-    Blocking::Threads.run(move || work(&images)).await
+    Box::pin(budget::compute(&api.backend, move || work(&images))).await
 }
 
-/// Like [`with_images`], as one of a tenant's transfers. `work` goes on if the client leaves, so it owns the
-/// permit. Its memory returns to the kernel.
+/// Like [`with_images`], as one of a tenant's transfers, which has a thread of its own. `work` goes on if the
+/// client leaves, so it owns the permit. Its memory returns to the kernel.
 ///
 /// # Errors
 /// The error of `work`.
@@ -47,13 +49,14 @@ pub(crate) async fn transferring<T: Send + 'static>(
     api: &Api,
     work: impl FnOnce(&Images) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let permit = images(api)?.transfer_permit().await;
-    let whole = move |images: &Images| {
-        let (_permit, done) = (permit, work(images));
+    let images = images(api)?;
+    let permit = images.transfer_permit().await;
+    let whole = move || {
+        let (_permit, done) = (permit, work(images.here()));
         Allocator::trim();
         done
     };
-    with_images(api, whole).await
+    Blocking::Threads.run(whole).await
 }
 
 /// The image that `text` refers to. `text` is a name, an id, or the first digits of an id. An id is converted to a

@@ -8,6 +8,8 @@ use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
+use swarm_distribution::NodeImages;
+use swarm_images::memory::Reservation;
 use swarm_testing::meter::allocations;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -133,6 +135,24 @@ async fn unread_responses_stop_the_large_reads_of_their_party_alone() {
     editor.get("/v1/whoami").await;
     join_all(unread.into_iter().map(|it| it.into_body().collect())).await;
     editor.ok(&read, &Value::Null).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_builds_of_a_tenant_take_memory_from_its_large_requests_alone() {
+    let ([root, editor, other], dir) = (tenants().await, tempfile::tempdir().unwrap());
+    let images = NodeImages::open(dir.path()).unwrap();
+    root.fake.images.set(images.clone()).unwrap();
+    editor.get("/v1/images").await;
+    let _entered = images.all().last().unwrap().here().memory().enter();
+    let mut build = Reservation::default();
+    build.grow(90 << 20).unwrap();
+
+    let (create, large) = (format!("POST {ACCOUNTS}"), account(5000));
+    editor.refused(&create, &large, "open requests and builds").await;
+    editor.ok(&format!("POST {MAPS}"), &config_map("small")).await;
+    other.ok(&create.replace("shop", "blog"), &large).await;
+    drop(build);
+    editor.ok(&create, &large).await;
 }
 
 #[tokio::test]
