@@ -7,13 +7,14 @@ use swarm_control::node_names::NodeNames;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, HOUR};
 use swarm_model::id::NodeId;
 use swarm_model::node::Reachability;
+use swarm_model::task::ExitStatus;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::advice::Verb;
 use crate::policy::Policy;
 use crate::problem;
-use crate::restarts::crashed_at;
+use crate::slot::last_exit;
 
 /// A daemon has recovered when it has run for this time.
 const RECOVERY: Duration = Duration::from_secs(900);
@@ -57,13 +58,15 @@ impl Starts {
         }
     }
 
-    /// Adds the nodes whose daemon keeps restarting to `all`. They absorb the restarts of their tasks, unless
-    /// these crash.
+    /// Adds the nodes whose daemon keeps restarting to `all`. They absorb the restarts of tasks that have ended
+    /// without a result, as in a reboot.
     pub fn add_problems(&self, view: &View, now: Timestamp, all: &mut Vec<AlertProblem>) {
         let nodes = self.problems(view, now);
         for problem in all.iter_mut().filter(|it| it.rule == AlertRule::Restarts) {
             let task = problem.task.and_then(|id| view.tasks.get(&id));
-            let node = task.filter(|it| crashed_at(it).is_none()).and_then(|it| it.node);
+            let node = task
+                .filter(|it| last_exit(it) == Some(ExitStatus::default()))
+                .and_then(|it| it.node);
             let cause =
                 node.map(AlertTarget::Node).filter(|it| nodes.iter().any(|own| own.target == *it));
             problem.caused_by = problem.caused_by.or(cause);

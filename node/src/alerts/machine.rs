@@ -139,8 +139,13 @@ impl Machine {
 
 /// What needs a new report if it changes. Most causes differ with each measurement.
 fn essence(problem: &AlertProblem) -> [&str; 3] {
-    let is_steady = [AlertRule::NetworkFault, AlertRule::PathBlocked, AlertRule::AddressUnheld]
-        .contains(&problem.rule);
+    let is_steady = [
+        AlertRule::NetworkFault,
+        AlertRule::PathBlocked,
+        AlertRule::AddressUnheld,
+        AlertRule::LinkLossy,
+    ]
+    .contains(&problem.rule);
     [&problem.summary, &problem.part, if is_steady { &problem.cause } else { "" }]
 }
 

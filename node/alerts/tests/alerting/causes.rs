@@ -142,9 +142,9 @@ fn a_daemon_that_keeps_restarting_gives_one_message_and_a_few_reboots_give_none(
 }
 
 #[test]
-fn a_boot_loop_absorbs_the_restarts_of_tasks_that_do_not_crash() {
+fn a_boot_loop_absorbs_the_restarts_of_tasks_that_have_no_result() {
     for (code, expect) in
-        [(None, &["restarts n1"][..]), (Some(3), &["restarts n1", "restarts web"])]
+        [(None, &["restarts n1"][..]), (Some(0), &["restarts n1", "restarts web"])]
     {
         let mut site = Site::new(1);
         site.create(service("web", 1, "good"));
