@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::{FutureExt as _, stream};
 use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_native::Reading;
+use swarm_native::{Reading, Weight};
 
 use crate::cache::Subscription;
 use crate::call::Call;
@@ -160,8 +160,10 @@ async fn list(
     // A failure has to be known before the status is sent, and the shared feed lacks the figures of quotas.
     let is_whole =
         items.iter().any(|it| output.may_fail(it)) || target.resource.kind() == tenant_quota::KIND;
+    let text = items.iter().map(|it| it.bytes()).sum();
     let mut list = List::new(output, start, items);
     let Some(feed) = feed.filter(|_| !is_whole) else {
+        call.node.0.reserve(Weight { text, ..Weight::default() }).await?;
         let mut whole = String::new();
         while let Some(piece) = list.next().await? {
             whole += &piece;
@@ -173,7 +175,7 @@ async fn list(
     };
     list.release(Position { feed, filter, revision });
     let warning = list.warning();
-    let next = |mut list: List| async { Some((list.next().await.ok()??, list)) }.boxed();
-    let reply = reply::stream("application/json", stream::unfold(list, next));
+    let next = |mut list: List| async { Ok(list.next().await?.map(|it| (it, list))) }.boxed();
+    let reply = reply::breakable("application/json", stream::try_unfold(list, next));
     Ok(reply::warned(reply, warning.as_slice()))
 }

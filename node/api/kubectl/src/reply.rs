@@ -130,6 +130,18 @@ pub(crate) fn stream(
     typed(kind, StreamBody::new(frames).boxed_unsync())
 }
 
+/// Like [`stream`], but an error breaks the connection, so that the body does not look complete.
+pub(crate) fn breakable(
+    kind: &'static str,
+    pieces: impl Stream<Item = Result<String, Error>> + Send + 'static,
+) -> Reply {
+    let frame = |piece: Result<String, Error>| match piece {
+        Ok(piece) => Ok(Frame::data(piece.into())),
+        Err(error) => Err(std::io::Error::other(error.message).into()),
+    };
+    typed(kind, StreamBody::new(pieces.map(frame)).boxed_unsync())
+}
+
 /// Adds warnings, which kubectl prints.
 pub(crate) fn warned(mut reply: Reply, warnings: &[String]) -> Reply {
     for warning in warnings {
