@@ -101,6 +101,9 @@ pub(crate) struct ConfigFile {
     pub(crate) rootfs: RootFs,
 }
 
+/// The length of the longest time or platform that lists show. They repeat it for each step or image.
+pub(crate) const SHORT_MAX: usize = 64;
+
 /// The objects of a configuration file, by their JSON pointers, and the keys that are read in each.
 const KEYS: [(&str, &str); 4] = [
     ("", "created os architecture variant config rootfs"),

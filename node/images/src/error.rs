@@ -147,6 +147,12 @@ pub enum Error {
         /// The reason, and what to do.
         why: String,
     },
+    /// The work needs more memory than its tenant has left. Nothing was changed.
+    #[error("{why}")]
+    TooLarge {
+        /// The message that names the limit.
+        why: String,
+    },
     /// The archive cannot be written, usually because the program that was reading it has disconnected.
     #[error("the archive cannot be written: {why}")]
     Unread {

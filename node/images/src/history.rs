@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::build::inline::MARK;
+use crate::config::SHORT_MAX;
 use crate::{Error, Images, Reference};
 
 /// One step in the history of an image.
@@ -45,7 +46,7 @@ fn steps(config: &Value, mut sizes: impl Iterator<Item = u64>) -> Vec<HistorySte
         });
     }
     steps.extend(sizes.map(|size| HistoryStep { size, ..HistoryStep::default() }));
-    let created = config["created"].as_str().map(str::to_owned);
+    let created = config["created"].as_str().filter(|it| it.len() <= SHORT_MAX).map(str::to_owned);
     for step in steps.iter_mut().filter(|step| step.created.is_none()) {
         step.created.clone_from(&created);
     }
@@ -55,6 +56,14 @@ fn steps(config: &Value, mut sizes: impl Iterator<Item = u64>) -> Vec<HistorySte
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn steps_do_not_repeat_an_overlong_time() {
+        for (length, is_kept) in [(SHORT_MAX, true), (SHORT_MAX + 1, false)] {
+            let found = steps(&serde_json::json!({"created": "1".repeat(length)}), [5].into_iter());
+            assert_eq!(found[0].created.is_some(), is_kept);
+        }
+    }
 
     #[test]
     fn each_layer_belongs_to_one_step() {

@@ -6,9 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::collect::Freed;
 use crate::config::ConfigFile;
+use crate::config::SHORT_MAX;
 use crate::manifest::Document;
 use crate::store::{ByUser, Way};
 use crate::{Digest, Error, ImageConfig, Images, Platform, Reference};
+
+/// The number of platforms that a list shows for one image.
+const PLATFORMS_MAX: usize = 32;
 
 /// One entry in a list of images.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +83,18 @@ impl Images {
         self.names().images().into_iter().map(summary).collect()
     }
 
-    /// Builds the list entry for an image. Parts that cannot be read are ignored.
+    /// The images whose id starts with these hexadecimal digits, each with one of its names. Reads no document.
+    pub fn starting_with(&self, digits: &str) -> Vec<(Digest, Option<Reference>)> {
+        let (mut tags, all) = (self.tags(), self.names().images().into_iter());
+        let found =
+            all.filter(|(digest, _)| digest.hex().starts_with(digits)).map(|(digest, known)| {
+                let tag = tags.remove(&digest).and_then(|it| it.into_iter().next());
+                (digest, tag.or(known.source))
+            });
+        found.collect()
+    }
+
+    /// Builds the list entry for an image. Parts that cannot be read are ignored, and so are overlong ones.
     fn summary(&self, digest: Digest, tags: Vec<Reference>, source: Option<Reference>) -> Summary {
         let parts = self.parts(digest);
         let size = parts.iter().filter_map(|part| self.blobs().size(*part)).sum();
@@ -87,13 +102,16 @@ impl Images {
             .own_manifest(digest)
             .and_then(|(_digest, manifest)| self.any_config(&manifest))
             .ok();
-        let platforms = match self.document(digest) {
+        let mut platforms = match self.document(digest) {
             Ok(Document::Index(index)) => index.platforms(),
             Ok(Document::Manifest(_)) | Err(_) => {
                 config.iter().map(|config| config.platform.clone()).collect()
             }
         };
-        let created = config.and_then(|config| config.created);
+        platforms.retain(|it| it.to_string().len() <= SHORT_MAX);
+        platforms.truncate(PLATFORMS_MAX);
+        platforms.shrink_to_fit();
+        let created = config.and_then(|config| config.created).filter(|it| it.len() <= SHORT_MAX);
         Summary { digest, tags, source, platforms, created, size }
     }
 

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
 use super::names::{CONTAINERD, OCI, SIGNATURES};
-use crate::manifest::{Document, Manifest, OCI_INDEX, OCI_MANIFEST};
+use crate::manifest::{Document, Manifest, OCI_INDEX, OCI_MANIFEST, weight};
+use crate::memory::Reservation;
 use crate::{Digest, Error, Images, Reference};
 
 impl Images {
@@ -18,7 +19,13 @@ impl Images {
     /// # Errors
     /// [`Error::Unknown`] or [`Error::Incomplete`] before anything is written, or an error of the writer.
     pub fn save(&self, names: &[Reference], mut archive: impl Write) -> Result<(), Error> {
-        let mut lease = self.lease();
+        let (_memory, mut lease) = (self.memory().enter(), self.lease());
+        let mut kept = Reservation::default();
+        // The lists are in memory as values and as text.
+        let mut keep = |entry: Value| {
+            let grown = kept.grow(2 * weight(entry.to_string().as_bytes()));
+            grown.map(|()| entry).map_err(|why| Error::TooLarge { why })
+        };
         let (mut entries, mut docker, mut blobs) = (Vec::new(), Vec::new(), BTreeSet::new());
         let mut configs = BTreeMap::new();
         for name in names {
@@ -28,13 +35,13 @@ impl Images {
                 return Err(Error::Incomplete { what, digest });
             }
             blobs.extend(self.parts(digest));
-            entries.push(self.entry(name, digest)?);
+            entries.push(keep(self.entry(name, digest)?)?);
             // The list for older Docker versions supports only one platform per image, and this node's platform is
             // used. A multi-platform image that is not stored for this platform has no entry in that list.
             if let Ok((_digest, manifest)) = self.own_manifest(digest) {
                 // Tools like Ansible take the name of the config for the image's id, so the list names a copy.
                 let config = format!("{}.json", digest.hex());
-                docker.push(old_entry(name, &config, &manifest));
+                docker.push(keep(old_entry(name, &config, &manifest))?);
                 configs.insert(config, manifest.config.digest);
             }
         }

@@ -14,6 +14,6 @@ mod shares;
 pub(crate) use bodies::receive;
 pub(crate) use limit::Limit;
 pub(crate) use request::{
-    Budget, adopt, check, compute, exclusively, reserve, search_turn, step_aside, waited,
+    Budget, adopt, blocking, check, compute, exclusively, reserve, search_turn, step_aside, waited,
 };
 pub(crate) use sessions::SessionPermit;

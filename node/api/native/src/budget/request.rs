@@ -168,20 +168,17 @@ impl Budget {
         }
     }
 
-    /// Awaits a part of the party's memory, and then until the images of its tenant leave room for it. Their work
-    /// cannot wait in the same queue: it lasts long, and grows while it runs.
-    async fn memory(&self, share: &Share, part: impl Future<Output = Permit>) -> Permit {
-        let of_images = || self.pass.memory_of_images().saturating_sub(IMAGES_FREE_BYTES) >> 10;
-        let with_room = async {
-            let part = part.await;
-            while self.limited.is_some()
-                && share.memory.used() + of_images() > share.memory.size as usize
-            {
-                sleep(RECHECK).await;
+    /// Waits until the images of the caller's tenant leave room for `amount` of its memory, and returns how much
+    /// they take of it. Their work cannot wait in the same queue: it lasts long, and grows while it runs.
+    async fn room_beside_images(&self, share: &Share, amount: usize) -> usize {
+        let room = (share.memory.size as usize).saturating_sub(amount);
+        loop {
+            let taken = self.pass.memory_of_images().saturating_sub(IMAGES_FREE_BYTES) >> 10;
+            if taken <= room {
+                return taken;
             }
-            part
-        };
-        self.queued(with_room).await
+            sleep(RECHECK).await;
+        }
     }
 
     async fn reserve(&self, more: Weight, patience: Duration) -> Result<(), ApiError> {
@@ -196,8 +193,11 @@ impl Budget {
             (held.weight, old)
         };
         let (share, is_limited) = (self.share(), self.limited.is_some());
-        let memory =
-            self.memory(&share, share.exchange(&share.memory, old, (COPIES * weight) >> 10));
+        let memory = self.queued(async {
+            let amount = (COPIES * weight) >> 10;
+            let taken = if is_limited { self.room_beside_images(&share, amount).await } else { 0 };
+            share.exchange(&share.memory, old, amount + taken).await
+        });
         match timeout(if is_limited { patience } else { COURTESY }, memory).await {
             Ok(memory) => lock(&self.held).memory = memory,
             Err(_late) if !is_limited => {}
@@ -302,7 +302,11 @@ pub(crate) async fn exclusively<T>(
     };
     let share = budget.share();
     lock(&budget.held).memory = Permit::default();
-    let all = timeout(PATIENCE, budget.memory(&share, share.memory.take_own())).await;
+    let all = async {
+        budget.room_beside_images(&share, usize::MAX).await;
+        share.memory.take_own().await
+    };
+    let all = timeout(PATIENCE, budget.queued(all)).await;
     let all = all.map_err(|_late| budget.lacks_memory(&share))?;
     {
         let mut held = lock(&budget.held);
@@ -339,4 +343,16 @@ pub(crate) async fn compute<T: Send + 'static>(
     budget.is_heavy.store(true, Relaxed);
     yield_now().await;
     work()
+}
+
+/// Runs `work`, which blocks. A party has one thread for that, also after its clients have left. Administrators
+/// wait for no thread.
+pub(crate) async fn blocking<T: Send + 'static>(
+    pass: &Arc<Pass>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    match pass.party() {
+        Some(_) => Box::pin(compute(pass, work)).await,
+        None => Blocking::Threads.run(work).await,
+    }
 }

@@ -140,8 +140,8 @@ impl Share {
             None => pool.own.clone().acquire_many_owned(amount).await.ok(),
         };
         let Some(Total { sizes, all, spare }) = &pool.total else { return [own, None] };
-        let is_modest =
-            pool.used() <= sizes.modest as usize && self.debt(Instant::now()) <= DEBT_MODEST;
+        let used = pool.size as usize - pool.own.available_permits();
+        let is_modest = used <= sizes.modest as usize && self.debt(Instant::now()) <= DEBT_MODEST;
         let shared = tokio::select! {
             biased;
             it = all.clone().acquire_many_owned(amount) => it,
@@ -170,11 +170,6 @@ impl Pool {
     /// Waits for all of the party's own part, and takes nothing from the total.
     pub(super) async fn take_own(&self) -> Permit {
         [self.own.clone().acquire_many_owned(self.size).await.ok(), None]
-    }
-
-    /// How much of the party's own part is taken.
-    pub(super) fn used(&self) -> usize {
-        self.size as usize - self.own.available_permits()
     }
 
     fn new(size: u32, total: Option<Total>) -> Self {

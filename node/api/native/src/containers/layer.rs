@@ -11,6 +11,7 @@ use swarm_runtime::process::allocator::Allocator;
 use tokio::sync::oneshot;
 
 use super::target::Target;
+use crate::budget;
 use crate::errors::ApiError;
 use crate::images::image_names::{self, images_in};
 use crate::monitoring::disk_usage;
@@ -28,8 +29,9 @@ fn failed(error: Error) -> ApiError {
 }
 
 /// Returns a blocking function that opens the files of a container and passes them to its argument `work`. `verb`
-/// names the operation in the error for a container that is not standalone.
-fn with_files<T, W>(
+/// names the operation in the error for a container that is not standalone. The function is one of a tenant's
+/// transfers until it has run, even if the client leaves.
+async fn with_files<T, W>(
     target: &Target,
     verb: &str,
 ) -> Result<impl FnOnce(W) -> Result<T, Error> + use<T, W>, ApiError>
@@ -39,8 +41,9 @@ where
     target.found.check_standalone(verb)?;
     let (local, images) =
         (target.local()?, images_in(&target.api, &target.found.service.spec.namespace)?);
-    let service = target.found.service.clone();
+    let (service, permit) = (target.found.service.clone(), images.transfer_permit().await);
     Ok(move |work: W| {
+        let _permit = permit;
         let (images, runtime) = (images.here(), &service.template.runtime);
         let name = runtime.container().map_or("", |container| &container.image);
         let image = images.image(images.find(&name.parse()?)?)?;
@@ -60,7 +63,7 @@ where
             body = [FileChange]))))]
 pub(crate) async fn changes(api: &Call, reference: &str) -> Result<Vec<FileChange>, ApiError> {
     let target = Target::find(api, reference).await?;
-    let open = with_files(&target, "compare the files of")?;
+    let open = with_files(&target, "compare the files of").await?;
     let list = move || open(|files: &ContainerFiles, _: &Images| files.changes());
     let changes = Blocking::Threads.run(list).await.map_err(failed)?.into_iter();
     let changes = changes.map(|(path, kind)| FileChange { path: path.display().to_string(), kind });
@@ -76,9 +79,9 @@ pub(crate) async fn size(api: &Call, reference: &str) -> Result<u64, ApiError> {
     if let Some(task) = target.found.of_service().map(|task| task.id) {
         let dir = target.api.backend.facts().data_dir;
         let measure = move || disk_usage::of_layer(&dir, task);
-        return Ok(Blocking::Threads.run(measure).await);
+        return Ok(budget::blocking(&target.api.backend, measure).await);
     }
-    let open = with_files(&target, "measure the files of")?;
+    let open = with_files(&target, "measure the files of").await?;
     let measure = move || open(|files: &ContainerFiles, _: &Images| files.size());
     Blocking::Threads.run(measure).await.map_err(failed)
 }
@@ -89,11 +92,8 @@ pub(crate) async fn size(api: &Call, reference: &str) -> Result<u64, ApiError> {
     responses((status = 200, description = "the archive", body = Vec<u8>, content_type = "application/x-tar"))))]
 pub(crate) async fn export(api: &Call, reference: &str) -> Result<Body, ApiError> {
     let target = Target::find(api, reference).await?;
-    let open = with_files(&target, "export")?;
-    let images = images_in(&target.api, &target.found.service.spec.namespace)?;
-    let permit = images.transfer_permit().await;
+    let open = with_files(&target, "export").await?;
     let archive = written(&target.api.tasks, move |mut to| {
-        let _permit = permit;
         open(move |files: &ContainerFiles, _: &Images| files.export(&mut to))
     });
     archive.await.map_err(failed)
@@ -125,7 +125,7 @@ pub(crate) async fn commit(
     let config = config.map_err(|error| ApiError::invalid(format!("Config: {error}")))?;
     let (shown, now) = (name.as_ref().map(Reference::familiar), target.api.backend.now());
     let commit = Box::new(Commit { name, config, changes, author, comment, now });
-    let open = with_files(&target, "commit")?;
+    let open = with_files(&target, "commit").await?;
     let store =
         move || open(|files: &ContainerFiles, images: &Images| files.commit(images, *commit));
     let (local, task) = (target.local()?, target.running().ok().filter(|_task| pause));

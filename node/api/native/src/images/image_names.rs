@@ -37,7 +37,7 @@ pub(crate) async fn with_images<T: Send + 'static>(
     work: impl FnOnce(&Images) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let images = images(api)?.here().clone();
-    Box::pin(budget::compute(&api.backend, move || work(&images))).await
+    budget::blocking(&api.backend, move || work(&images)).await
 }
 
 /// Like [`with_images`], as one of a tenant's transfers, which has a thread of its own. `work` goes on if the
@@ -77,24 +77,22 @@ pub(crate) fn named(images: &Images, text: &str) -> Result<Reference, ApiError> 
     if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(unknown);
     }
-    let all = images.list().into_iter();
-    let mut found: Vec<_> = all.filter(|image| image.digest.hex().starts_with(digits)).collect();
+    let mut found = images.starting_with(digits);
     match found.pop() {
         None => Err(ApiError::no_route(format!(
             "this node has no image {text}: `swarm image ls` lists its images"
         ))),
-        Some(image) if found.is_empty() => {
-            let name = image.tags.into_iter().next().or(image.source);
+        Some((digest, name)) if found.is_empty() => {
             // Any name will do, because only the digest is needed.
             let name = match name {
                 Some(name) => name,
                 None => "untagged".parse::<Reference>().map_err(failed)?,
             };
-            Ok(name.pinned(image.digest))
+            Ok(name.pinned(digest))
         }
         Some(last) => {
             let ids = found.iter().chain([&last]).take(CANDIDATES_MAX);
-            let ids: Vec<_> = ids.map(|image| image.digest.to_string()).collect();
+            let ids: Vec<_> = ids.map(|(digest, _)| digest.to_string()).collect();
             let ids = ids.join(", ");
             Err(ApiError::ambiguous(format!("image {text} is ambiguous, use a longer id: {ids}")))
         }
@@ -109,6 +107,7 @@ pub(crate) fn failed(error: Error) -> ApiError {
         | Error::BadPlatform { .. }
         | Error::Damaged { .. }
         | Error::NoImage { .. }
+        | Error::TooLarge { .. }
         | Error::Mismatch { .. } => ApiError::invalid(message),
         Error::Unknown { .. } | Error::NotThere { .. } | Error::NoRepository { .. } => {
             ApiError::no_route(message)

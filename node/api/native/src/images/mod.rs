@@ -18,7 +18,7 @@ use swarm_images::{Details, Digest, Error, Reference, Removed, Summary};
 use swarm_model::units::Timestamp;
 use tokio::time::{Instant, sleep};
 
-use self::image_names::{failed, named, with_images};
+use self::image_names::{failed, named, transferring, with_images};
 use crate::errors::ApiError;
 use crate::serving::call::Call;
 use crate::serving::filters::Filters;
@@ -183,7 +183,7 @@ pub(super) async fn remove(api: &Call, name: &str) -> Result<ImagesRemoved, ApiE
                 other => other.map(Some).map_err(failed),
             }
         };
-        if let Some(done) = with_images(api, remove).await? {
+        if let Some(done) = transferring(api, remove).await? {
             return Ok(removed(done));
         }
         sleep(RELEASE_PAUSE).await;
@@ -203,7 +203,7 @@ pub(super) async fn prune(api: &Call, all: bool) -> Result<ImagesRemoved, ApiErr
         images.pin(&needed).map_err(failed)?;
         images.prune(all).map_err(failed)
     };
-    Ok(removed(with_images(api, prune).await?))
+    Ok(removed(transferring(api, prune).await?))
 }
 
 /// Removes cached steps and cache mounts of builds from this node. All images stay.
@@ -220,7 +220,7 @@ pub(super) async fn prune_cache(
         all_images.builder().prune(until);
         images.prune_steps(until).map_err(failed)
     };
-    Ok(removed(Removed { freed: with_images(api, prune).await?, ..Removed::default() }))
+    Ok(removed(Removed { freed: transferring(api, prune).await?, ..Removed::default() }))
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderMap, header};
-use swarm_file::blocking::Blocking;
 use swarm_gate::remote::metrics::{Answer, Question};
 use swarm_metrics::{Exposition, Format};
 
 use super::{containers, federation, objects};
+use crate::budget;
 use crate::errors::ApiError;
 use crate::serving::request::Params;
 use crate::serving::resolve;
@@ -37,11 +37,12 @@ pub(crate) async fn of_node(
     let Answer::Scrape(mut out, counters) = answer.map_err(|why| silent(&why))? else {
         return Err(silent("it has answered another question"));
     };
+    let pass = api.backend.clone();
     let complete = move || {
         containers::expose(&mut out, &api.backend, &view, node, &counters);
         respond(&headers, out)
     };
-    Ok(Blocking::Threads.run(complete).await)
+    Ok(budget::blocking(&pass, complete).await)
 }
 
 /// The series of nodes, services and tasks in this node's replica. Scrape only one node for them.
@@ -58,12 +59,13 @@ pub(crate) async fn of_cluster(
     if must_be_current && api.barrier().await.is_err() {
         return Ok(respond(&headers, Exposition::default()));
     }
+    let pass = api.backend.clone();
     let collect = move || {
         let mut out = objects::expose(&api.backend);
         federation::expose(&mut out, &api);
         respond(&headers, out)
     };
-    Ok(Blocking::Threads.run(collect).await)
+    Ok(budget::blocking(&pass, collect).await)
 }
 
 fn respond(headers: &HeaderMap, series: Exposition) -> Response {

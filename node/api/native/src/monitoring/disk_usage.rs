@@ -16,8 +16,8 @@ use swarm_images::{ImageUsage, Reference, Usage};
 use swarm_model::id::{ObjectId, ServiceId, TaskId};
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
-use swarm_runtime::blocking::Blocking;
 
+use crate::budget;
 use crate::errors::ApiError;
 use crate::serving::call::Call;
 use crate::types::{DiskGroup, DiskItem, DiskUsage, DiskUse};
@@ -44,7 +44,7 @@ pub(crate) async fn show(api: &Call, kinds: Vec<DiskUse>) -> Result<DiskUsage, A
         let images = images.and_then(|it| it.here().usage().ok()).unwrap_or_default();
         Survey { dir, view, images }.usage(&kinds)
     };
-    Ok(Blocking::Threads.run(measure).await)
+    Ok(budget::blocking(&api.backend, measure).await)
 }
 
 /// The disk space of the writable layer of a service's task, in bytes. Blocks on the disk.

@@ -21,8 +21,8 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_runtime::blocking::Blocking;
 
+use crate::budget;
 use crate::errors::ApiError;
 use crate::services::{self, progress};
 use crate::serving::consistency::Read;
@@ -118,7 +118,8 @@ pub(crate) async fn summary(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    Ok(Blocking::Threads.run(move || read.answer(&gather(&api, &read.view))).await)
+    let pass = api.backend.clone();
+    Ok(budget::blocking(&pass, move || read.answer(&gather(&api, &read.view))).await)
 }
 
 fn gather(api: &Api, view: &View) -> Summary {

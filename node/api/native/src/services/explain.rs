@@ -4,8 +4,8 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use swarm_control::{Platforms, explain_with};
 use swarm_model::outcome::Kind;
-use swarm_runtime::blocking::Blocking;
 
+use crate::budget;
 use crate::errors::ApiError;
 use crate::serving::consistency::Read;
 use crate::serving::request::Params;
@@ -34,7 +34,7 @@ pub(crate) async fn explain(
     // This examines all nodes, so it does not run on a thread that serves other requests.
     let (view, service, now) = (read.view.clone(), service.id, api.backend.now());
     let explain = move || explain_with(&view, service, now, &platforms);
-    let explanation = Blocking::Threads.run(explain).await;
+    let explanation = budget::blocking(&api.backend, explain).await;
     let missing = || ApiError::not_found(Kind::Service, &reference);
     Ok(read.answer(&explanation.ok_or_else(missing)?))
 }

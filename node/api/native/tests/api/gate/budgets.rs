@@ -156,6 +156,26 @@ async fn the_builds_of_a_tenant_take_memory_from_its_large_requests_alone() {
 }
 
 #[tokio::test]
+async fn the_names_in_a_saved_archive_count_as_memory_of_their_tenant() {
+    let ([root, editor, _], dir) = (tenants().await, tempfile::tempdir().unwrap());
+    let (images, mut files) =
+        (NodeImages::open(dir.path()).unwrap(), tar::Builder::new(Vec::new()));
+    root.fake.images.set(images.clone()).unwrap();
+    editor.get("/v1/images").await;
+    let own = images.all().pop().unwrap();
+    files.append_dir("a", dir.path()).unwrap();
+    let (files, name) = (files.into_inner().unwrap(), "a".parse().unwrap());
+    own.here().import(files.as_slice(), &name, Default::default()).unwrap();
+    let _entered = own.here().memory().enter();
+    let mut build = Reservation::default();
+    build.grow(95 << 20).unwrap();
+
+    let save = |count| format!("GET /v1/images/save?{}", vec!["name=a"; count].join("&"));
+    assert_eq!(editor.open(&save(10), &Value::Null).await.status(), 200);
+    editor.refused(&save(1000), &Value::Null, "limit of 96 MiB").await;
+}
+
+#[tokio::test]
 async fn patches_do_not_grow_an_object_beyond_the_limit_of_a_request() {
     let [root, editor, _] = tenants().await;
     editor.ok(&format!("POST {ACCOUNTS}"), &account(9999)).await;
