@@ -125,7 +125,8 @@ async fn a_lossy_link_and_a_deleted_volume_are_problems_until_they_are_mended() 
     site.output_on(1, "nft delete table inet own").await?.ok()?;
     site.shows(&absent("link-lossy"), "none").await?;
 
-    let files = "files=$(swarm volume inspect files --format '{{.Mountpoint}}');";
+    let files =
+        "files=$SWARM_DATA_DIR/volumes/$(swarm volume inspect files --format '{{.ID}}')/data;";
     site.run(&format!("{files} mv $files $files.away")).await?;
     site.shows("swarm alert ls", "Service db has lost its data").await?;
     site.run(&format!("{files} mv $files.away $files")).await?;
