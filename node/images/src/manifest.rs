@@ -78,7 +78,8 @@ where
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// About the memory that `json` takes when it is parsed: its text, 96 bytes for a value, and 640 more for a map.
+/// About the memory that `json` takes when it is parsed: its text, 96 bytes for a value, and 640 more for a map
+/// that is not empty.
 pub fn weight(json: &[u8]) -> usize {
     let (mut weight, mut is_text, mut bytes) = (json.len(), false, json.iter());
     while let Some(byte) = bytes.next() {
@@ -86,6 +87,7 @@ pub fn weight(json: &[u8]) -> usize {
             (b'"', _) => is_text = !is_text,
             (b'\\', true) => _ = bytes.next(),
             (b',' | b'[', false) => weight = weight.saturating_add(96),
+            (b'{', false) if bytes.as_slice().starts_with(b"}") => {}
             (b'{', false) => weight = weight.saturating_add(96 + 640),
             _ => {}
         }
@@ -202,6 +204,16 @@ mod tests {
         };
         assert_eq!(chosen(&[entry("linux/386", 'a'), entry("linux/amd64", 'b')]), "amd64");
         assert_eq!(chosen(&[entry("linux/386", 'a'), entry("linux/arm64", 'b')]), "386");
+    }
+
+    #[test]
+    fn an_image_may_expose_all_ports() {
+        let ports =
+            |value: &str| Vec::from_iter((1..=u16::MAX).map(|it| format!(r#""{it}/udp":{value}"#)));
+        for (value, fits) in [("{}", true), (r#"{"a":0}"#, false)] {
+            let text = format!("{{{}}}", ports(value).join(","));
+            assert_eq!(check_weight(text.as_bytes()).is_ok(), fits);
+        }
     }
 
     #[test]
