@@ -250,6 +250,15 @@ fn is_fixed(service: &Service) -> bool {
     service.template.standalone().is_some() || matches!(service.spec.mode, Global {} | GlobalJob {})
 }
 
+/// A standalone container that mounts data of `transfer` on the old node, if that is still a member.
+fn fixed_container<'a>(view: &'a View, transfer: &Transfer) -> Option<&'a Service> {
+    let from = transfer.from.filter(|it| view.nodes.contains_key(it))?;
+    let mut users = transfer.parts.iter().flat_map(|it| volume_users::services(view, it.volume));
+    let found = users
+        .find(|it| !it.removing && it.template.standalone().is_some_and(|own| own.node == from));
+    found.map(|it| &**it)
+}
+
 /// Data on the old node that a follower needs too, and that are no part of `transfer`.
 fn left_behind<'a>(view: &'a View, transfer: &Transfer) -> Option<Store<'a>> {
     followers(view, transfer).into_iter().find_map(|(service, slot)| {
@@ -315,6 +324,16 @@ fn with_target(
     });
     let (users, names, mut refusals) =
         (followers(view, &transfer), NodeNames::of(view), Vec::new());
+    if let Some(user) =
+        fixed_container(view, &transfer).filter(|_| users.is_empty() && wanted != transfer.from)
+    {
+        return Err(format!(
+            "only the container {} uses the volume. It cannot leave its node, and would start empty there: remove \
+             it first with `{} service rm {0}`",
+            user.spec.name,
+            user.spec.namespace.command()
+        ));
+    }
     for node in nodes {
         transfer.to = node.id;
         let Some(why) = refusal(view, &transfer, &users, node) else { return Ok(transfer) };

@@ -136,13 +136,21 @@ impl<'a> DataSet<'a> {
             ));
         }
         // A standalone container stays behind.
-        let followers = self.services().filter(|it| it.template.standalone().is_none());
+        let (containers, followers): (Vec<_>, Vec<_>) =
+            self.services().partition(|it| it.template.standalone().is_some());
+        if let Some(only) = containers.first().filter(|_| followers.is_empty()) {
+            return Some(format!(
+                "only the container {} uses it, which cannot leave its node",
+                only.spec.name
+            ));
+        }
         let has_own_data = |node| {
             self.volumes.iter().any(|id| {
                 holds(view, *id, node) && slot_directories::on(view, *id, self.node).is_empty()
             })
         };
-        let rules = Vec::from_iter(followers.flat_map(|it| &it.template.placement.constraints));
+        let rules =
+            Vec::from_iter(followers.iter().flat_map(|it| &it.template.placement.constraints));
         let suits = |node: &Node| {
             node.id != self.node
                 && !node.is_witness()

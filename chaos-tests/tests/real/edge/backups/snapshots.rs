@@ -129,3 +129,15 @@ async fn restore_restarts_a_container_once_and_deletes_none() -> Result<()> {
     ensure!(tasks.lines().count() <= 2, "{tasks}");
     Ok(())
 }
+
+#[test(needs(LONG, CONTAINERS, RESTIC, DOCKER))]
+async fn a_restore_takes_no_data_away_from_the_only_container_that_uses_them() -> Result<()> {
+    let (rig, mut docker) = (Rig::start(1).await?, Command::new("docker"));
+    docker.arg(format!("--host=unix://{}/docker.sock", rig.dir.display()));
+    docker.args("run -d --name db -v data:/data app:1 /bin/app".split(' '));
+    crate::on_machine::output(&mut docker).await?.ok()?;
+    rig.protect("data", "--backup-to $S/target").await?;
+    rig.fails("volume restore data --node $1", "swarm service rm db").await?;
+    rig.ok("service rm db").await?;
+    rig.ok("volume restore data --node $1").await.map(drop)
+}
