@@ -154,7 +154,8 @@ fn charge(worker: &Worker, transfer: &Transfer) -> Result<(), String> {
         // A restore of backups counts the room of the data that it replaces.
         if !is_from_backups && !budget.has_room(1) {
             return Err(format!(
-                "namespace {} has used up its storage quota",
+                "namespace {} has used up its storage quota: raise it, or remove snapshots with `swarm volume \
+                 snapshot --rm`",
                 volume.spec.namespace()
             ));
         }

@@ -150,7 +150,8 @@ async fn fill(
         let (volumes, id, name) = (custody.volumes.clone(), source(part), origin.name.to_owned());
         let entries: Vec<String> = part.slots.values().cloned().collect();
         // The undoing of a restore must not fail because of the quota.
-        let budget = origin.volume.map(|_| budget);
+        let is_undo = origin.volume.is_none() && origin.name.starts_with("replaced-");
+        let budget = (!is_undo).then_some(budget);
         let copy = move || {
             volumes
                 .copy_snapshot(id, &name, &entries, &into, budget)

@@ -56,6 +56,18 @@ async fn a_volume_that_takes_most_of_its_quota_is_restored() -> Result<()> {
 }
 
 #[test(needs(LONG, CONTAINERS))]
+async fn a_snapshot_is_restored_only_within_the_quota() -> Result<()> {
+    let rig = Rig::start(0).await?;
+    rig.ok("namespace create shop").await?;
+    rig.ok("-n shop volume import data $S/app.tar").await?;
+    fs::write(rig.files("data -n shop", 0).await?.join("table"), vec![1; 20 << 20])?;
+    rig.ok("-n shop volume snapshot data --name clean").await?;
+    rig.ok("namespace update shop --quota storage=58m").await?;
+    rig.ok("-n shop volume restore data --from clean").await?;
+    rig.fails("-n shop volume restore data --from clean", "storage quota").await
+}
+
+#[test(needs(LONG, CONTAINERS))]
 async fn a_daemon_returns_the_memory_of_key_derivations() -> Result<()> {
     let mut rig = Rig::start(0).await?;
     rig.serve("").await?;
