@@ -282,7 +282,9 @@ impl<'a> Examination<'a> {
             spec.mode.is_job() && !spec.job.suspend && self.service.template.standalone().is_none()
         })?;
         let is_idle = !self.tasks.iter().any(|it| it.is_active() && it.status.runs());
-        is_idle.then(|| self.lacking(rule, "cannot run")).flatten().or_else(|| {
+        // A task with an exit code has run, and its retries have the rules about restarts and failed jobs.
+        let unable = is_idle.then(|| self.lacking(rule, "cannot run")).flatten();
+        unable.filter(|it| it.exit_code.is_none()).or_else(|| {
             let run = job::overdue(self.view, self.service, self.now)?;
             let step =
                 ("Stop the run if it hangs, and give the job a --job-deadline.", Verb::ServiceRuns);

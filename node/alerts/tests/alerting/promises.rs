@@ -73,6 +73,18 @@ fn a_job_that_hangs_or_finds_no_node_is_overdue() {
 }
 
 #[test]
+fn a_job_that_waits_for_its_retry_is_not_overdue() {
+    let mut site = Site::new(1);
+    let mode = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 1 };
+    let mut spec = ServiceSpec { mode, ..service("dump", 1, "bad") };
+    spec.task_template.restart_policy.delay_ms = Some(200_000);
+    site.create(spec);
+    site.run(550);
+    assert!(site.view().tasks.len() > 2);
+    assert_eq!(site.told(), NOTHING);
+}
+
+#[test]
 fn a_job_may_be_slower_than_its_schedule_or_miss_it_while_the_site_is_off() {
     let mut site = Site::new(1);
     site.life = 400;
