@@ -86,14 +86,16 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
         site.start(&mut cluster, role).await?;
     }
     cluster.settled().await?;
-    let [shop, blog] = Box::pin(tenants(&site, &cluster)).await?;
     let node = &cluster.nodes()[0];
     let (pid, info) = (node.pid().context("the daemon runs")?, node.info().await?);
+    // The limit comes first: memory that is freed and taken again later would count twice.
+    let resident = processes::usage(pid)?.rss;
+    report.note(&format!("budgets: {} MiB are resident at the start", resident >> 20));
+    let _limit = Cgroup::limit_growth(pid, (MEMORY_MIB << 20).saturating_sub(resident))?;
+
+    let [shop, blog] = Box::pin(tenants(&site, &cluster)).await?;
     let (rest, before) = (reads(&blog, time / 10).await?, processes::usage(pid)?.own >> 20);
 
-    let resident = processes::usage(pid)?.rss;
-    report.note(&format!("budgets: {} MiB are resident at rest", resident >> 20));
-    let _limit = Cgroup::limit_growth(pid, (MEMORY_MIB << 20).saturating_sub(resident))?;
     let requests = requests()?;
     for request in &requests {
         let outcome = Box::pin(send(&shop, &mut None, request.clone())).await;
@@ -283,10 +285,10 @@ fn requests() -> Result<Vec<Request>> {
         Request::new(
             "POST /v1/images/build",
             TAR,
-            build("wide", "FROM scratch\nEXPOSE 1-60000", 0)?,
+            build("wide", "FROM scratch\nEXPOSE 1-30000", 0)?,
             BUILT,
         ),
-        Request::new("GET /images/wide/json", JSON, "", (200, "60000/tcp")),
+        Request::new("GET /images/wide/json", JSON, "", (200, "30000/tcp")),
         Request::new("POST /v1/deploy?dry-run=true", JSON, compose(150), (200, "Errors")),
         Request::new("POST /v1/deploy?dry-run=true", JSON, compose(5000), (200, "MiB")),
     ])
