@@ -7,7 +7,7 @@ use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::units::Bytes;
 use swarm_native::types::{
-    BackupRun, BackupSettings, RestorePoint, RestorePoints, SnapshotRequest,
+    BackupRun, BackupSettings, RestorePoint, RestorePoints, SnapshotRequest, Verdict,
 };
 
 use crate::client::Client;
@@ -80,7 +80,14 @@ fn print(mut made: RestorePoints) -> Result<(), Failure> {
 
 /// Lists what is below the API's path `base`.
 pub(crate) async fn list(client: &Client, base: &str, show: &ShowOptions) -> Result<(), Failure> {
+    // Only administrators see the settings, and a refusal would be an entry in the audit log.
+    let is_admin = async || {
+        let verdict =
+            client.get::<Verdict>("/v1/can-i", &[("verb", "delete"), ("resource", "node")]).await;
+        verdict.is_ok_and(|it| it.allowed)
+    };
     if show.is_for_people()
+        && is_admin().await
         && let Ok(set) = client.get::<BackupSettings>(&format!("{base}/policy"), &[]).await
         && set.target.is_some()
     {

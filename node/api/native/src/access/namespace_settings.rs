@@ -109,7 +109,7 @@ pub(crate) fn consequences(pass: &Pass, record: &NamespaceRecord) -> Vec<String>
     if let Some(limit) = record.spec.default_limits.memory.filter(|_| !unlimited.is_empty()) {
         all.push(format!(
             "new tasks of {} get the default memory limit of {limit}: give them their own, or use `swarm \
-             namespace update {name} --default-limit`", unlimited.join(", ")));
+             namespace update {name} --default-limit memory=SIZE`", unlimited.join(", ")));
     }
     all.extend(pass.violations(name).iter().map(|(service, fields)| {
         format!(

@@ -113,7 +113,7 @@ pub(crate) async fn show(
     params: Params,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    require_admin(&api, "see the settings of backups")?;
+    require_admin(&api, "see or change the settings of backups")?;
     let ((id, _), view) = (plan_of(&api, reference).await?, api.backend.view());
     let Some(plan) = api.backend.backup_plan(id) else {
         return Ok(answer::json(StatusCode::OK, &BackupSettings::default()));
