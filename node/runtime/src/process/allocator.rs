@@ -149,13 +149,15 @@ impl Allocator {
     }
 
     /// Lets each freed large block return to the kernel. glibc raises its limit for that to the largest
-    /// block so far, and would keep the 16 MiB of a key derivation for each thread.
+    /// block so far, and would keep the 16 MiB of a key derivation for each thread. Its lists of small blocks are
+    /// turned off too: they keep the end of a thread's heap from returning, even with [`Self::trim`].
     pub fn return_large_blocks() {
         // SAFETY: the function has no preconditions.
         #[cfg(target_env = "gnu")]
         unsafe {
             libc::mallopt(libc::M_MMAP_THRESHOLD, 1 << 20);
             libc::mallopt(libc::M_TRIM_THRESHOLD, 1 << 20);
+            libc::mallopt(libc::M_MXFAST, 0);
         }
     }
 
