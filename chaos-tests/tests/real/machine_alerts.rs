@@ -133,6 +133,23 @@ async fn a_lossy_link_and_a_deleted_volume_are_problems_until_they_are_mended() 
     site.shows(&absent("cannot-restart"), "none").await.map(drop)
 }
 
+#[test(needs(LONG, SITE, DOCKER))]
+async fn a_container_that_has_used_up_its_restarts_is_a_problem_until_it_is_removed() -> Result<()>
+{
+    let lab = Lab::start(1, 0).await?;
+    let site = &lab.hub;
+    site.image("app:1", "exit 3", 0).await?;
+    let docker = "docker --host unix://$SWARM_DATA_DIR/docker.sock";
+    site.run(&format!(
+        "swarm alert settings --group 1s; {docker} run -d --name once app:1 /bin/app
+        {docker} run -d --name printer --restart on-failure:1 app:1 /bin/app"
+    ))
+    .await?;
+    site.shows("swarm alert ls", "Container printer has failed for good").await?;
+    site.run(&format!("! swarm alert ls | grep 'Container once'; {docker} rm printer")).await?;
+    site.shows(&absent("job-failed"), "none").await.map(drop)
+}
+
 #[test]
 async fn an_only_manager_tells_that_its_daemon_keeps_restarting() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;

@@ -336,8 +336,12 @@ impl Report<'_> {
             self.add((AlertRule::Certificate, "kubeconfig"), texts, Verb::Tokens.alone());
         }
         if let Some([check, found, fix]) = &facts.failed_check {
-            let texts: [&str; _] =
-                [&format!("fails a check: {check}"), found, &format!("On that node: {fix}.")];
+            // Two clocks that differ do not show which one is wrong.
+            let (what, place) = match check.as_str() {
+                "clocks" => ("and another node disagree about the time".to_owned(), "both nodes"),
+                _ => (format!("fails a check: {check}"), "that node"),
+            };
+            let texts: [&str; _] = [&what, found, &format!("On {place}: {fix}.")];
             self.add((AlertRule::Doctor, ""), texts, doctor);
         }
         if let Some((_, cause)) = facts.log_loss.as_ref().filter(|it| now.since(it.0) < LOSS_SHOWN)

@@ -10,6 +10,7 @@ use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, HOUR};
 use swarm_model::anchor::{Anchor, anchor};
 use swarm_model::job::RunPhase;
 use swarm_model::ordering::IntoMap as _;
+use swarm_model::restart::RestartCondition;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
 use swarm_model::standalone::unscoped;
@@ -262,17 +263,26 @@ impl<'a> Examination<'a> {
     }
 
     fn failed_job(&self) -> Option<AlertProblem> {
-        // The user of a standalone container gets its exit code.
-        self.threshold(AlertRule::JobFailed)
-            .filter(|_| self.service.template.standalone().is_none())?;
+        // A standalone container promises to run only if it has a restart policy.
+        let template = &self.service.template;
+        let is_container = template.standalone().is_some();
+        self.threshold(AlertRule::JobFailed).filter(|_| {
+            !is_container || template.restart_policy.condition != RestartCondition::None
+        })?;
         let mut runs = self.view.runs_of(self.service.id);
-        let run =
-            runs.rfind(|it| matches!(it.phase, RunPhase::Complete | RunPhase::Failed { .. }))?;
+        let run = runs.rfind(|it| {
+            is_container || matches!(it.phase, RunPhase::Complete | RunPhase::Failed { .. })
+        })?;
         let RunPhase::Failed { reason } = &run.phase else { return None };
         let task = self.last_ended(|it| it.slot.run() == Some(run.number));
-        let what = format!("failed in run {}", run.number);
-        let step = ("Correct the cause, and run the job again.", Verb::ServiceLogs);
-        let found = self.found(AlertRule::JobFailed, &what, task, step);
+        let (what, step) = match is_container {
+            true => ("has failed for good".to_owned(), "Correct the cause, and start it again."),
+            false => (
+                format!("failed in run {}", run.number),
+                "Correct the cause, and run the job again.",
+            ),
+        };
+        let found = self.found(AlertRule::JobFailed, &what, task, (step, Verb::ServiceLogs));
         Some(AlertProblem { cause: problem::one_line(reason), ..found })
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use swarm_model::id::TaskId;
@@ -13,7 +13,7 @@ use swarm_model::ordering::IntoMap as _;
 use swarm_model::subnet::Subnet;
 
 use crate::change::new_subnets;
-use crate::dns::Zone;
+use crate::dns::{Outage, Zone};
 use crate::topology::Topology;
 
 /// A container and the DNS servers that its user has named.
@@ -35,6 +35,7 @@ pub(crate) struct Shared {
     known: Mutex<BTreeSet<TaskId>>,
     changed: Condvar,
     turns: AtomicUsize,
+    outage: Mutex<Outage>,
 }
 
 /// The DNS servers of each container that does not use the host's servers.
@@ -50,6 +51,11 @@ fn by_name(topology: &Topology) -> BTreeMap<String, Subnet> {
 }
 
 impl Shared {
+    /// The recent failures of the host's DNS servers.
+    pub(crate) fn outage(&self) -> MutexGuard<'_, Outage> {
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Replaces the topology. `zone` has its DNS names. The routes and rules for the topology must exist already.
     pub(crate) fn set(&self, topology: &Topology, zone: Zone) {
         let current =

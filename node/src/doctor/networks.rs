@@ -137,7 +137,7 @@ fn host_ports(filter: PortFilter) -> Finding {
 /// Reports the steps that the data plane cannot perform, such as setting up IPv6 on a kernel without IPv6 support.
 fn problems(status: &Status) -> Option<Finding> {
     let found = format!("cannot {}", status.problems.join("; cannot "));
-    let fix = "remove the cause; the data plane tries again every 2 s";
+    let fix = "remove the cause; the data plane tries again by itself";
     (!status.problems.is_empty()).then(|| Finding::warn("data plane", found, fix))
 }
 

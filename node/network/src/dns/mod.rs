@@ -8,6 +8,7 @@ mod answer;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod message;
+mod outage;
 mod quota;
 mod records;
 mod resolve;
@@ -18,6 +19,7 @@ mod upstream;
 
 use std::net::Ipv4Addr;
 
+pub(crate) use outage::Outage;
 pub(crate) use resolve::Zone;
 pub(crate) use server::Server;
 

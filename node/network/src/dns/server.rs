@@ -251,7 +251,12 @@ impl Server {
         let ask = |long: &Question, query: &[u8]| {
             upstream::ask(&servers, long, query, transport, search_until)
         };
-        let unchanged = || upstream::ask(&servers, question, message, transport, until);
+        let unchanged = || {
+            let answer = upstream::ask(&servers, question, message, transport, until);
+            let asked = servers.iter().map(|it| it.address).collect();
+            self.shared.outage().note(asked, answer.is_some(), now());
+            answer
+        };
         let found = |records| self.write(question, Answer::Found(records));
         match search::addresses(question, &search::domains(&list), ask) {
             None => unchanged(),

@@ -89,7 +89,8 @@ impl Plane {
     }
 
     fn status(&self) -> io::Result<Status> {
-        let (problems, taken_ports) = self.reconciler.problems();
+        let (mut problems, taken_ports) = self.reconciler.problems();
+        problems.extend(self.shared.outage().problem(crate::time::now()));
         Ok(Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             protocol: crate::control::PROTOCOL,
