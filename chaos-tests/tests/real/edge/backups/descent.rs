@@ -123,16 +123,19 @@ async fn the_writes_before_a_move_outlive_its_target() -> Result<()> {
     rig.serve("").await?;
     rig.protect("data", "--backup-to $S/target").await?;
     let kinds = "volume backups data --format {{.Kind}}";
+    let keys = rig.path("target").join(rig.repository("data").await?).join("keys");
     for node in ["$0", "$1", "$0"] {
         let before = rig.ok(kinds).await?.matches("backup").count();
         rig.ok(&format!("volume move data --to {node}")).await?;
         rig.until(kinds, |it| it.matches("backup").count() > before).await?;
     }
 
-    rig.ok("volume update data --backup-pre false").await?;
+    // Without the key of its repository, the worker makes no backup after the move.
+    fs::rename(&keys, rig.path("keys"))?;
     rig.write("db", "second").await?;
     rig.ok("volume move data --to $1").await?;
     rig.cluster.node(1).lose_machine()?;
+    fs::rename(rig.path("keys"), &keys)?;
     rig.says("node ls", "Down").await?;
     let warning = rig.run("volume restore data --node $0").await?.stderr;
     let name = warning.split(' ').find(|it| it.starts_with("moved-")).context(warning.clone())?;
