@@ -13,7 +13,7 @@ use swarm_manifest::duration;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::release::Release;
-use swarm_native::types::{ClusterStatus, ImageBlob, ManagerStatus, NodeEntry};
+use swarm_native::types::{ImageBlob, ManagerStatus, NodeEntry};
 use swarm_net::clock::RandomIds;
 use swarm_runtime::chunk::Ended;
 use tokio::time::{Instant, sleep};
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::binary::{Binary, release_name};
 use crate::client::{Client, Source};
 use crate::exit::{Exit, Failure};
-use crate::hosting::upgrade::{LEEWAY, danger};
+use crate::hosting::upgrade::{LEEWAY, lasting_danger};
 use crate::output::progress::Progress;
 use crate::output::{self, line};
 
@@ -162,18 +162,9 @@ impl<'a> Rollout<'a> {
 
     /// Waits until the cluster would keep its majority without the node. Fails if that takes too long.
     async fn wait_until_spare(&self, node: &NodeEntry) -> Result<(), Failure> {
-        let end = Instant::now() + self.within;
-        loop {
-            let ask = async || self.client.get::<ClusterStatus>("/v1/status", &[]).await;
-            let status = self.patiently(ask).await?;
-            match danger(&status, node.voter) {
-                None => return Ok(()),
-                Some(reason) if Instant::now() >= end => {
-                    return Err(Failure::new(Exit::Conflict, reason));
-                }
-                Some(_) => sleep(LOOK_PAUSE).await,
-            }
-        }
+        let read = || self.patiently(async || self.client.get("/v1/status", &[]).await);
+        let danger = lasting_danger(self.within, Some(node.voter), read).await?;
+        danger.map_or(Ok(()), |reason| Err(Failure::new(Exit::Conflict, reason)))
     }
 
     /// Waits until the cluster counts the node as ready again.

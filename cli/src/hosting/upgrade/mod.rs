@@ -22,5 +22,5 @@ pub(crate) use programs::Programs;
 pub(crate) use record::{Record, Step};
 pub(crate) use remote::RemoteUpgrade;
 pub(crate) use signature::Parts;
-pub(crate) use start::{Asker, Begun, LEEWAY, check_idle, danger, lock_idle, start};
+pub(crate) use start::{Asker, Begun, LEEWAY, check_idle, lasting_danger, lock_idle, start};
 pub(crate) use trial::{resume, run};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use swarm_model::id::RequestId;
 use swarm_native::types::{ClusterStatus, Info};
+use tokio::time::{Instant, sleep};
 
 use super::daemon::spelling;
 use super::keys::{self, Rotation};
@@ -20,6 +21,10 @@ use crate::exit::{Exit, Failure};
 /// Extra time for an upgrade, on top of the node's time limit for rejoining. The extra time is needed because
 /// systemd may wait 90 s for a daemon to stop.
 pub(crate) const LEEWAY: Duration = Duration::from_secs(120);
+/// How long a node waits for a safe moment if a manager asks. That manager has seen a majority, so the node has
+/// probably just lost its contact with the leader.
+const PATIENCE: Duration = Duration::from_secs(20);
+const LOOK_PAUSE: Duration = Duration::from_millis(300);
 
 /// Who asks for an upgrade.
 #[derive(Debug, Clone, Copy)]
@@ -86,8 +91,8 @@ pub(crate) async fn start(
     let (from, staged) = (info.version, Programs::of(&program).staged);
     let checked: Result<Admitted, Failure> = async {
         let admitted = admit(&data_dir, binary, &staged, &from, asker).await?;
-        let status: ClusterStatus = client.get("/v1/status", &[]).await?;
-        match danger(&status, status.info.voter) {
+        let patience = if matches!(asker, Asker::Manager(_)) { PATIENCE } else { Duration::ZERO };
+        match lasting_danger(patience, None, || client.get("/v1/status", &[])).await? {
             Some(reason) => {
                 Err(Failure::new(Exit::Conflict, format!("{reason}; nothing was changed")))
             }
@@ -151,8 +156,29 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| Failure::failed(error.to_string()))?
 }
 
+/// Waits until a node may be restarted, or returns the reason against it after `patience`. `is_voter` tells whether
+/// that node votes, unless it is the node whose `status` is read.
+///
+/// # Errors
+/// Those of `status`.
+pub(crate) async fn lasting_danger<F: Future<Output = Result<ClusterStatus, Failure>>>(
+    patience: Duration,
+    is_voter: Option<bool>,
+    status: impl Fn() -> F,
+) -> Result<Option<String>, Failure> {
+    let end = Instant::now() + patience;
+    loop {
+        let status = status().await?;
+        let found = danger(&status, is_voter.unwrap_or(status.info.voter));
+        if found.is_none() || Instant::now() >= end {
+            return Ok(found);
+        }
+        sleep(LOOK_PAUSE).await;
+    }
+}
+
 /// The reason why a node must not be restarted now, if there is one. `is_voter` tells whether that node votes.
-pub(crate) fn danger(status: &ClusterStatus, is_voter: bool) -> Option<String> {
+fn danger(status: &ClusterStatus, is_voter: bool) -> Option<String> {
     let (voters, reachable) = (status.voters, status.voters_reachable);
     if !status.quorum {
         return Some(
@@ -175,10 +201,9 @@ pub(crate) fn danger(status: &ClusterStatus, is_voter: bool) -> Option<String> {
 mod tests {
     use super::*;
 
-    #[track_caller]
-    fn check(is_voter: bool, reachable: u32, voters: u32, expect: Option<&str>) {
+    fn status(is_voter: bool, reachable: u32, voters: u32) -> ClusterStatus {
         let id = "0".repeat(25);
-        let status: ClusterStatus = serde_json::from_value(serde_json::json!({
+        serde_json::from_value(serde_json::json!({
             "Info": {
                 "NodeID": id, "ClusterID": id, "NodeAddr": "10.0.0.1:2377", "Hostname": "alpha",
                 "Role": "manager", "DaemonPID": 1, "ControlAvailable": true, "Leader": null, "Term": 3,
@@ -190,8 +215,12 @@ mod tests {
             "Replicas": [], "NodesReady": 1, "NodesDown": 1, "NodesUnknown": 2, "Services": 2,
             "ServicesShort": [], "DiskBytesPerDay": 2
         }))
-        .unwrap();
-        let found = danger(&status, is_voter);
+        .unwrap()
+    }
+
+    #[track_caller]
+    fn check(is_voter: bool, reachable: u32, voters: u32, expect: Option<&str>) {
+        let found = danger(&status(is_voter, reachable, voters), is_voter);
         let as_expected = match (&found, expect) {
             (Some(found), Some(part)) => found.contains(part),
             (None, None) => true,
@@ -211,5 +240,15 @@ mod tests {
         // Clusters with one or two voters could never be upgraded if the restart were refused.
         check(true, 1, 1, None);
         check(true, 2, 2, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_loss_of_the_leader_only_delays_an_upgrade() {
+        for (seconds, is_refused) in [(8, false), (60, true)] {
+            let back = Instant::now() + Duration::from_secs(seconds);
+            let read = async || Ok(status(false, u32::from(Instant::now() >= back), 1));
+            let found = lasting_danger(PATIENCE, None, read).await.unwrap();
+            assert_eq!(found.is_some(), is_refused, "{seconds} s");
+        }
     }
 }
