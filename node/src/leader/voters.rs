@@ -24,6 +24,8 @@ const FOLLOW_AGAIN: Duration = Duration::from_secs(5);
 const CAUGHT_UP: u64 = 4096;
 /// Interval for checking whether a learner has caught up.
 const LOOK: Duration = Duration::from_millis(50);
+/// The time in which a learner hears that it is metered. Otherwise it would wait for the leader and for gossip.
+const NOTICE: Duration = Duration::from_secs(1);
 /// The node label that names a node's failure domain.
 const ZONE: &str = "zone";
 
@@ -281,7 +283,12 @@ async fn take(core: &Core, view: &View, step: &Step) -> Result<(), swarm_raft::E
         }
         Step::Vote(voters) => core.consensus.set_voters(voters.clone()).await,
         Step::HandOver => hand_over(core, |_| true).await,
-        Step::Drop(node) => core.consensus.remove(*node).await,
+        Step::Drop(node) => {
+            if view.nodes.is_metered(*node) {
+                tokio::time::sleep(core.stretch(NOTICE)).await;
+            }
+            core.consensus.remove(*node).await
+        }
         Step::Wait => {
             tokio::time::sleep(LOOK).await;
             Ok(())
