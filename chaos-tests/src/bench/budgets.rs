@@ -179,7 +179,7 @@ async fn tenants(site: &Site, cluster: &Cluster) -> Result<[Server; 2]> {
     let role = json!({"metadata": {"name": "routes", "labels": labels}, "rules": [rule]});
     admin.send(Method::POST, "/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await?;
     admin.send(Method::POST, MAPS, &json!({"metadata": {"name": "a"}})).await?;
-    admin.send(Method::POST, ACCOUNTS, &account(6800)).await?;
+    admin.send(Method::POST, ACCOUNTS, &account(4500)).await?;
     for name in 0..6 {
         let map =
             json!({"metadata": {"name": format!("m{name}")}, "data": {"a": "x".repeat(900_000)}});
@@ -190,7 +190,7 @@ async fn tenants(site: &Site, cluster: &Cluster) -> Result<[Server; 2]> {
     Ok([shop, blog])
 }
 
-/// An object with two lists of this length. 6,800 are just below the limit of values.
+/// An object with two lists of this length. 4,500 are just below the limit of values.
 fn account(length: usize) -> Value {
     let list = Vec::from_iter((0..length).rev().map(|it| json!({"name": format!("s{it}")})));
     let mut account =
@@ -230,7 +230,7 @@ fn build(tag: &str, text: &str, files: usize) -> Result<Vec<u8>> {
 /// Requests just below the limits, and requests above them.
 fn requests() -> Result<Vec<Request>> {
     let (one, half) =
-        (format!("{ACCOUNTS}/a?dryRun=All&fieldManager=b"), account(6800)["secrets"].take());
+        (format!("{ACCOUNTS}/a?dryRun=All&fieldManager=b"), account(4500)["secrets"].take());
     let ordered = json!({"secrets": half, "$setElementOrder/secrets": half});
     let spec = json!({"domain": "x".repeat(900_000), "hosts": vec!["www"; 5000]});
     let route = json!({"metadata": {"name": "a"}, "spec": spec});
@@ -238,13 +238,13 @@ fn requests() -> Result<Vec<Request>> {
         |count| format!(r#"{{"spec":{{}},"rows":[{}0]}}"#, r#"{"a":{"a":0}},"#.repeat(count));
     let review = "POST /apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let file =
-        json!({"Namespace": "shop", "Files": [{"Name": "a", "Text": account(6800).to_string()}]});
+        json!({"Namespace": "shop", "Files": [{"Name": "a", "Text": account(4500).to_string()}]});
     let aliases = |count| {
         let data = Vec::from_iter((0..count).map(|it| format!("k{it}: *a"))).join(", ");
         let data = format!("{{a: &a {}, {data}}}", "x".repeat(100_000));
         format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata: {data}")
     };
-    let expanding = json!({"Files": [{"Name": "a", "Text": aliases(160)}]});
+    let expanding = json!({"Files": [{"Name": "a", "Text": aliases(80)}]});
     let (maps, manifests) = (MAPS.replace("blog", "shop"), "POST /v1/manifests?dry-run=true");
     let (patch, yaml) = (format!("PATCH {one}"), "application/yaml");
     let dockerfile =
@@ -260,21 +260,21 @@ fn requests() -> Result<Vec<Request>> {
         Request::new(
             &format!("{patch}&force=true"),
             "application/apply-patch+yaml",
-            account(6700).to_string(),
+            account(4400).to_string(),
             done,
         ),
         Request::new(&patch, "application/merge-patch+json", "{}", done),
-        Request::new(&format!("PUT {one}"), JSON, account(6799).to_string(), done),
+        Request::new(&format!("PUT {one}"), JSON, account(4499).to_string(), done),
         Request::new(&format!("GET {ACCOUNTS}/a"), JSON, "", done),
         Request::new(&format!("POST {ROUTES}"), JSON, route.to_string(), (422, "")),
-        Request::new(review, JSON, wide(7900), (201, "")),
+        Request::new(review, JSON, wide(5250), (201, "")),
         Request::new(review, JSON, wide(200_000), too_many),
         Request::new("POST /v1/apply", JSON, wide(1_100_000), too_many),
         Request::new(manifests, JSON, file.to_string(), (200, "")),
         Request::new(manifests, JSON, expanding.to_string(), (400, "")),
-        Request::new(&format!("POST {maps}"), yaml, aliases(160), (422, "")),
+        Request::new(&format!("POST {maps}"), yaml, aliases(80), (422, "")),
         Request::new(&format!("POST {maps}"), yaml, aliases(320), too_many),
-        Request::new("POST /services/create", JSON, wide(7900), (400, "")),
+        Request::new("POST /services/create", JSON, wide(5250), (400, "")),
         Request::new("POST /v1/images/load", TAR, links()?, (400, "limit of 2 MiB")),
         Request::new(
             "POST /v1/images/build",

@@ -17,8 +17,8 @@ pub(crate) struct Limit {
 }
 
 impl Limit {
-    /// The limit of most callers.
-    pub(super) const LEAST: Self = Self { structure: 12, text: 16 };
+    /// The limit of most callers. A patch of such an object holds ten copies of its values.
+    pub(super) const LEAST: Self = Self { structure: 8, text: 8 };
     /// The limit of a caller who may create CustomResourceDefinitions, which are the largest real objects.
     const TRUSTED: Self = Self { structure: 128, text: 96 };
 

@@ -31,8 +31,6 @@ const COPIES: usize = 6;
 /// After a request of this weight or time, free memory returns to the kernel.
 const LARGE: (usize, Duration) = (1 << 20, Duration::from_millis(20));
 
-/// The memory that a tenant's images may take without any effect on its requests.
-const IMAGES_FREE_BYTES: usize = 16 << 20;
 /// How often a waiting request or stream checks whether its party has room again.
 pub(super) const RECHECK: Duration = Duration::from_millis(50);
 
@@ -156,7 +154,7 @@ impl Budget {
 
     fn lacks_memory(&self, share: &Share) -> ApiError {
         self.crowded(&format!(
-            "{} MiB of memory for open requests and builds",
+            "{} MiB of memory for unread responses, open requests and builds",
             share.memory.size >> 10
         ))
     }
@@ -168,12 +166,12 @@ impl Budget {
         }
     }
 
-    /// Waits until the images of the caller's tenant leave room for `amount` of its memory, and returns how much
-    /// they take of it. Their work cannot wait in the same queue: it lasts long, and grows while it runs.
-    async fn room_beside_images(&self, share: &Share, amount: usize) -> usize {
+    /// Waits until the party's images and unread responses leave room for `amount` of its memory, and returns how
+    /// much they take of it. They cannot wait in the same queue: they last long, and grow meanwhile.
+    async fn room_beside_others(&self, share: &Share, amount: usize) -> usize {
         let room = (share.memory.size as usize).saturating_sub(amount);
         loop {
-            let taken = self.pass.memory_of_images().saturating_sub(IMAGES_FREE_BYTES) >> 10;
+            let taken = share.taken_by_others(self.pass.memory_of_images());
             if taken <= room {
                 return taken;
             }
@@ -195,7 +193,7 @@ impl Budget {
         let (share, is_limited) = (self.share(), self.limited.is_some());
         let memory = self.queued(async {
             let amount = (COPIES * weight) >> 10;
-            let taken = if is_limited { self.room_beside_images(&share, amount).await } else { 0 };
+            let taken = if is_limited { self.room_beside_others(&share, amount).await } else { 0 };
             share.exchange(&share.memory, old, amount + taken).await
         });
         match timeout(if is_limited { patience } else { COURTESY }, memory).await {
@@ -303,7 +301,7 @@ pub(crate) async fn exclusively<T>(
     let share = budget.share();
     lock(&budget.held).memory = Permit::default();
     let all = async {
-        budget.room_beside_images(&share, usize::MAX).await;
+        budget.room_beside_others(&share, usize::MAX).await;
         share.memory.take_own().await
     };
     let all = timeout(PATIENCE, budget.queued(all)).await;

@@ -35,6 +35,8 @@ const SESSIONS: Sizes = Sizes { own: 256, all: 512, spare: 64, modest: 8 };
 /// The bytes of responses that all parties may leave unread. Beyond that, each still has [`UNSENT_MODEST`].
 pub(super) const UNSENT_MAX: usize = 32 << 20;
 const UNSENT_MODEST: usize = 2 << 20;
+/// The bytes that a party's images and unread responses may take without any effect on its requests.
+const OTHERS_FREE: usize = 16 << 20;
 /// With more debt than this, a party gets nothing of the spare room.
 const DEBT_MODEST: Duration = Duration::from_secs(1);
 /// The most debt that a party can have, so that it recovers soon after its load has ended.
@@ -122,6 +124,12 @@ impl Share {
     pub(super) fn is_congested(&self) -> bool {
         let [own, all] = self.unsent.each_ref().map(|it| it.load(Relaxed));
         own > UNSENT_MODEST && all > UNSENT_MAX
+            || self.taken_by_others(0) > self.memory.own.available_permits()
+    }
+
+    /// The KiB of the party's memory that its unread responses take, together with the bytes of its `images`.
+    pub(super) fn taken_by_others(&self, images: usize) -> usize {
+        (images + self.unsent[0].load(Relaxed)).saturating_sub(OTHERS_FREE) >> 10
     }
 
     /// Waits for `amount` of one of its pools, or for the whole pool if that is less. A party queues for the total
@@ -197,6 +205,16 @@ mod tests {
         assert!(kept.is_some() && poll!(&mut next).is_pending());
         drop(kept);
         assert!(poll!(&mut next).is_ready());
+    }
+
+    #[tokio::test]
+    async fn a_request_with_all_memory_leaves_less_room_for_unread_responses() {
+        let share = Shares::default().of(Some("a".to_owned()));
+        share.unsent.iter().for_each(|it| it.store(20 << 20, Relaxed));
+        let all = share.memory.take_own().await;
+        assert!(share.is_congested());
+        drop(all);
+        assert!(!share.is_congested());
     }
 
     #[tokio::test(start_paused = true)]

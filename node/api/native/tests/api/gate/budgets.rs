@@ -65,7 +65,7 @@ fn too_many_values_are_refused_in_each_format_before_they_are_built() {
             let (head, text) = answer.into_parts();
             let text = format!("{:?}", text.collect().await.unwrap().to_bytes());
             assert!(
-                head.status == 413 && text.contains("limit of 12 MiB"),
+                head.status == 413 && text.contains("limit of 8 MiB"),
                 "{line} {media}: {text}"
             );
             assert!(peak < 16 << 20, "{line} {media}: {peak} bytes");
@@ -138,6 +138,22 @@ async fn unread_responses_stop_the_large_reads_of_their_party_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unread_responses_take_memory_from_the_largest_requests() {
+    let [_, editor, _] = tenants().await;
+    put_map(&editor, "a", 1_000_000).await;
+    let mut unread = Vec::new();
+    for _ in 0..25 {
+        unread.push(editor.open(&format!("GET {MAPS}/a"), &Value::Null).await);
+    }
+    let (deploy, file) =
+        ("POST /v1/deploy?dry-run=true", json!({"Name": "a", "Text": "services: {}"}));
+    editor.refused(deploy, &file, "80 MiB of memory for unread responses").await;
+    editor.ok(&format!("POST {MAPS}"), &config_map("small")).await;
+    drop(unread);
+    editor.ok(deploy, &file).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_builds_of_a_tenant_take_memory_from_its_large_requests_alone() {
     let ([root, editor, other], dir) = (tenants().await, tempfile::tempdir().unwrap());
     let images = NodeImages::open(dir.path()).unwrap();
@@ -178,9 +194,9 @@ async fn the_names_in_a_saved_archive_count_as_memory_of_their_tenant() {
 #[tokio::test]
 async fn patches_do_not_grow_an_object_beyond_the_limit_of_a_request() {
     let [root, editor, _] = tenants().await;
-    editor.ok(&format!("POST {ACCOUNTS}"), &account(9999)).await;
-    let (line, more) = (format!("PATCH {ACCOUNTS}/a"), account(9999)["secrets"].take());
-    editor.refused(&line, &json!({"imagePullSecrets": more}), "limit of 12 MiB").await;
+    editor.ok(&format!("POST {ACCOUNTS}"), &account(6000)).await;
+    let (line, more) = (format!("PATCH {ACCOUNTS}/a"), account(6000)["secrets"].take());
+    editor.refused(&line, &json!({"imagePullSecrets": more}), "limit of 8 MiB").await;
     root.ok(&line, &json!({"imagePullSecrets": more})).await;
     editor.ok(&line, &json!({"secrets": null})).await;
 }
@@ -213,7 +229,7 @@ async fn trickle(user: &User, bytes: usize) -> u16 {
 #[tokio::test(start_paused = true)]
 async fn a_body_that_falls_behind_gives_up_its_room() {
     let [_, editor, _] = tenants().await;
-    for (bytes, status, seconds) in [(1, 408, 5), (1 << 20, 400, 16)] {
+    for (bytes, status, seconds) in [(1, 408, 5), (1 << 20, 413, 16)] {
         let began = Instant::now();
         assert_eq!((trickle(&editor, bytes).await, began.elapsed().as_secs()), (status, seconds));
     }
@@ -256,15 +272,15 @@ async fn searches_of_the_audit_log_take_turns_by_tenant_even_if_their_clients_le
 }
 
 #[tokio::test]
-async fn aliases_do_not_expand_beyond_the_largest_body() {
+async fn aliases_do_not_expand_beyond_the_limit_of_text() {
     let [_, editor, _] = tenants().await;
     let text = format!(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\nb: &b {}\nc: [{}]",
         "x".repeat(100_000),
-        "*b,".repeat(170)
+        "*b,".repeat(85)
     );
     let files = json!({"Files": [{"Name": "a", "Text": text}]});
-    editor.refused("POST /v1/manifests", &files, "limit of 16 MiB").await;
+    editor.refused("POST /v1/manifests", &files, "limit of 8 MiB").await;
 }
 
 const MAPS: &str = "/api/v1/namespaces/shop/configmaps";
@@ -351,10 +367,10 @@ async fn a_watch_takes_a_large_collection_or_revision_in_batches() {
 }
 
 #[tokio::test]
-async fn a_compose_file_expands_to_no_more_than_the_largest_body() {
+async fn a_compose_file_does_not_expand_beyond_the_limit_of_text() {
     let [_, editor, _] = tenants().await;
     let service = |it| format!("s{it}: {{image: a, environment: {{A: $A}}}}");
-    let text = format!("services: {{{}}}", Vec::from_iter((0..200).map(service)).join(", "));
+    let text = format!("services: {{{}}}", Vec::from_iter((0..100).map(service)).join(", "));
     let file = json!({"Name": "a", "Text": text, "Variables": {"A": "x".repeat(100_000)}});
-    editor.refused("POST /v1/deploy", &file, "limit of 16 MiB").await;
+    editor.refused("POST /v1/deploy", &file, "limit of 8 MiB").await;
 }
