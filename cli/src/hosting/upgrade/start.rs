@@ -156,8 +156,8 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| Failure::failed(error.to_string()))?
 }
 
-/// Waits until a node may be restarted, or returns the reason against it after `patience`. `is_voter` tells whether
-/// that node votes, unless it is the node whose `status` is read.
+/// Waits until a node may be restarted, or returns the reason against it after `patience`. `is_voter` tells
+/// whether that node votes, unless it is the node whose `status` is read.
 ///
 /// # Errors
 /// Those of `status`.
