@@ -38,7 +38,7 @@ impl Limit {
                 "{values} values, {maps} of them maps, take more memory than the limit of {most} MiB"
             )
         } else if text > self.text << 20 {
-            format!("with its aliases, the text is over the limit of {} MiB", self.text)
+            format!("the text, with any aliases, is over the limit of {} MiB", self.text)
         } else {
             return Ok(());
         };

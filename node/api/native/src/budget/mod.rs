@@ -14,6 +14,7 @@ mod shares;
 pub(crate) use bodies::receive;
 pub(crate) use limit::Limit;
 pub(crate) use request::{
-    Budget, adopt, blocking, check, compute, exclusively, reserve, search_turn, step_aside, waited,
+    Budget, adopt, blocking, check, compute, exclusively, parked, reserve, search_turn, step_aside,
+    step_turn, waited,
 };
 pub(crate) use sessions::SessionPermit;

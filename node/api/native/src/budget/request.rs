@@ -14,12 +14,13 @@ use swarm_manifest::weight::Weight;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::process::allocator::Allocator;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::limit::Limit;
-use super::shares::{Permit, Share, Shares, UNSENT_MAX, lock};
+use super::responses::Counted;
+use super::shares::{Granted, Permit, Share, Shares, lock};
 use crate::errors::ApiError;
 
 /// A request up to this weight reserves nothing. The limit of open requests bounds the sum.
@@ -66,7 +67,7 @@ pub(crate) struct Budget {
 #[derive(Debug, Default)]
 pub(super) struct Held {
     pub(super) body: Permit,
-    memory: Permit,
+    memory: Granted,
     weight: usize,
     is_large: bool,
     /// The time in the queues of the pools.
@@ -160,9 +161,12 @@ impl Budget {
     }
 
     pub(super) fn check_unsent(&self) -> Result<(), ApiError> {
-        match self.limited.as_ref().is_some_and(|it| it.is_congested()) {
-            true => Err(self.crowded(&format!("{} MiB of unread responses", UNSENT_MAX >> 20))),
-            false => Ok(()),
+        match self.limited.as_ref().and_then(|it| it.exceeded_unsent()) {
+            Some(limit) => {
+                Err(self
+                    .crowded(&format!("{} MiB of unread responses and waiting hooks", limit >> 20)))
+            }
+            None => Ok(()),
         }
     }
 
@@ -182,7 +186,7 @@ impl Budget {
     async fn reserve(&self, more: Weight, patience: Duration) -> Result<(), ApiError> {
         let (weight, old) = {
             let mut held = lock(&self.held);
-            let old = std::mem::take(&mut held.memory);
+            let old = std::mem::take(&mut held.memory).into_permit();
             held.weight += more.bytes();
             held.is_large |= held.weight > LARGE.0;
             if held.weight <= if self.limited.is_some() { FREE_BYTES } else { INLINE_BYTES } {
@@ -194,10 +198,12 @@ impl Budget {
         let memory = self.queued(async {
             let amount = (COPIES * weight) >> 10;
             let taken = if is_limited { self.room_beside_others(&share, amount).await } else { 0 };
-            share.exchange(&share.memory, old, amount + taken).await
+            // The room for the others has to be free at this moment, but the request does not keep it.
+            let own = share.memory.exchange_own(old, amount + taken).await;
+            share.exchange(&share.memory, own, amount).await
         });
         match timeout(if is_limited { patience } else { COURTESY }, memory).await {
-            Ok(memory) => lock(&self.held).memory = memory,
+            Ok(memory) => lock(&self.held).memory = Granted::new(&share, memory),
             Err(_late) if !is_limited => {}
             Err(_late) => return Err(self.lacks_memory(&share)),
         }
@@ -299,7 +305,7 @@ pub(crate) async fn exclusively<T>(
         return step.await;
     };
     let share = budget.share();
-    lock(&budget.held).memory = Permit::default();
+    lock(&budget.held).memory = Granted::default();
     let all = async {
         budget.room_beside_others(&share, usize::MAX).await;
         share.memory.take_own().await
@@ -308,7 +314,7 @@ pub(crate) async fn exclusively<T>(
     let all = all.map_err(|_late| budget.lacks_memory(&share))?;
     {
         let mut held = lock(&budget.held);
-        (held.memory, held.is_large) = (all, true);
+        (held.memory, held.is_large) = (Granted::new(&share, all), true);
     }
     let done = step.await?;
     let weight = weight(&done);
@@ -321,6 +327,26 @@ pub(crate) async fn adopt(weight: Weight) -> Result<(), ApiError> {
     check(weight)?;
     let Some(budget) = Budget::current() else { return Ok(()) };
     budget.reserve(weight, if weight.bytes() > LARGE.0 { Duration::ZERO } else { PATIENCE }).await
+}
+
+/// Awaits something that has no deadline. Meanwhile, the request holds nothing of the pools, and its values count
+/// like an unread response.
+pub(crate) async fn parked<T>(wait: impl Future<Output = T>) -> Result<T, ApiError> {
+    let Some(budget) = Budget::current() else { return Ok(wait.await) };
+    let counted = {
+        let mut held = lock(&budget.held);
+        (held.body, held.memory) = Default::default();
+        budget.limited.as_ref().map(|share| Counted::new(held.weight, share))
+    };
+    let done = wait.await;
+    drop(counted);
+    Box::pin(budget.reserve(Weight::default(), PATIENCE)).await.map(|()| done)
+}
+
+/// Waits until no other request of the current party queues for a lock of the node. `None` for administrators.
+pub(crate) async fn step_turn() -> Option<OwnedMutexGuard<()>> {
+    let step = Budget::current()?.limited.as_ref()?.step.clone();
+    Some(step.lock_owned().await)
 }
 
 /// Waits until the current request may search the audit logs.

@@ -117,15 +117,13 @@ impl Pieces {
 /// The connection drops this when it has written the bytes.
 struct Unsent {
     bytes: Bytes,
-    share: Arc<Share>,
+    _counted: Counted,
     _turn: Option<OwnedSemaphorePermit>,
 }
 
 impl Unsent {
     fn count(bytes: Bytes, share: &Arc<Share>, _turn: Option<OwnedSemaphorePermit>) -> Bytes {
-        let [_own, all] = share.unsent.each_ref().map(|it| it.fetch_add(bytes.len(), Relaxed));
-        PEAK.fetch_max(all + bytes.len(), Relaxed);
-        Bytes::from_owner(Self { bytes, share: share.clone(), _turn })
+        Bytes::from_owner(Self { _counted: Counted::new(bytes.len(), share), bytes, _turn })
     }
 }
 
@@ -135,9 +133,23 @@ impl AsRef<[u8]> for Unsent {
     }
 }
 
-impl Drop for Unsent {
+/// Bytes that count as unsent until this is dropped.
+pub(super) struct Counted {
+    size: usize,
+    share: Arc<Share>,
+}
+
+impl Counted {
+    pub(super) fn new(size: usize, share: &Arc<Share>) -> Self {
+        let [_own, all] = share.unsent.each_ref().map(|it| it.fetch_add(size, Relaxed));
+        PEAK.fetch_max(all + size, Relaxed);
+        Self { size, share: share.clone() }
+    }
+}
+
+impl Drop for Counted {
     fn drop(&mut self) {
-        let size = std::mem::take(&mut self.bytes).len();
+        let size = self.size;
         let [_own, all] = self.share.unsent.each_ref().map(|it| it.fetch_sub(size, Relaxed) - size);
         if PEAK.load(Relaxed) > all + TRIM_BYTES
             && let Ok(runtime) = Handle::try_current()

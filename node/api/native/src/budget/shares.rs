@@ -33,7 +33,7 @@ const SEARCHES: Sizes = Sizes { own: 1, all: 1, spare: 0, modest: 0 };
 /// The sessions with tasks, such as `exec`. One request of kubectl can open many.
 const SESSIONS: Sizes = Sizes { own: 256, all: 512, spare: 64, modest: 8 };
 /// The bytes of responses that all parties may leave unread. Beyond that, each still has [`UNSENT_MODEST`].
-pub(super) const UNSENT_MAX: usize = 32 << 20;
+const UNSENT_MAX: usize = 32 << 20;
 const UNSENT_MODEST: usize = 2 << 20;
 /// The bytes that a party's images and unread responses may take without any effect on its requests.
 const OTHERS_FREE: usize = 16 << 20;
@@ -88,8 +88,17 @@ impl Shares {
                 Some(_) => Pool::new(total.sizes.own, Some(total)),
                 None => Pool::new(total.sizes.all, None),
             });
-        let (unsent, due) = ([Arc::default(), self.unsent.clone()], Mutex::new(now));
-        let share = Arc::new(Share { bodies, memory, searches, threads, sessions, unsent, due });
+        let share = Arc::new(Share {
+            bodies,
+            memory,
+            searches,
+            threads,
+            sessions,
+            step: Arc::default(),
+            granted: AtomicUsize::new(0),
+            unsent: [Arc::default(), self.unsent.clone()],
+            due: Mutex::new(now),
+        });
         parties.insert(party, share.clone());
         share
     }
@@ -103,7 +112,11 @@ pub(super) struct Share {
     pub(super) searches: Pool,
     pub(super) threads: Pool,
     pub(super) sessions: Pool,
-    /// The bytes of large responses that clients have not read yet: its own, and those of all parties.
+    /// Held by its request that waits for a lock of the whole node, or has it.
+    pub(super) step: Arc<tokio::sync::Mutex<()>>,
+    /// The KiB of [`Self::memory`] that requests hold. The pool also counts those that they wait for.
+    granted: AtomicUsize,
+    /// The bytes of unread responses and of parked requests: its own, and those of all parties.
     pub(super) unsent: [Arc<AtomicUsize>; 2],
     /// When its debt ends.
     due: Mutex<Instant>,
@@ -122,9 +135,15 @@ impl Share {
 
     /// Whether the party gets no further large response until its clients have read some.
     pub(super) fn is_congested(&self) -> bool {
+        self.exceeded_unsent().is_some()
+    }
+
+    /// The limit that its unread responses exceed, in bytes. Its requests and other parties lower it.
+    pub(super) fn exceeded_unsent(&self) -> Option<usize> {
         let [own, all] = self.unsent.each_ref().map(|it| it.load(Relaxed));
-        own > UNSENT_MODEST && all > UNSENT_MAX
-            || self.taken_by_others(0) > self.memory.own.available_permits()
+        let beside_parties = UNSENT_MAX.saturating_sub(all.saturating_sub(own)).max(UNSENT_MODEST);
+        let free = (self.memory.size as usize).saturating_sub(self.granted.load(Relaxed));
+        Some(beside_parties.min(OTHERS_FREE + (free << 10))).filter(|&it| own > it)
     }
 
     /// The KiB of the party's memory that its unread responses take, together with the bytes of its `images`.
@@ -141,12 +160,7 @@ impl Share {
     /// Like [`Self::take`], in place of `old`. If that is large enough, the request does not queue in its party
     /// again. Otherwise it is returned first: two requests that each hold a part would wait for each other.
     pub(super) async fn exchange(&self, pool: &Pool, old: Permit, amount: usize) -> Permit {
-        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(pool.size);
-        let kept = old.into_iter().next().flatten().and_then(|mut it| it.split(amount as usize));
-        let own = match kept {
-            Some(kept) => Some(kept),
-            None => pool.own.clone().acquire_many_owned(amount).await.ok(),
-        };
+        let ([own, _], amount) = (pool.exchange_own(old, amount).await, pool.at_most(amount));
         let Some(Total { sizes, all, spare }) = &pool.total else { return [own, None] };
         let used = pool.size as usize - pool.own.available_permits();
         let is_modest = used <= sizes.modest as usize && self.debt(Instant::now()) <= DEBT_MODEST;
@@ -156,6 +170,30 @@ impl Share {
             it = spare.clone().acquire_many_owned(amount), if is_modest => it,
         };
         [own, shared.ok()]
+    }
+}
+
+/// The memory that a request holds.
+#[derive(Debug, Default)]
+pub(super) struct Granted(Permit, Option<(Arc<Share>, usize)>);
+
+impl Granted {
+    pub(super) fn new(share: &Arc<Share>, permit: Permit) -> Self {
+        let amount = permit[0].as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        share.granted.fetch_add(amount, Relaxed);
+        Self(permit, Some((share.clone(), amount)))
+    }
+
+    pub(super) fn into_permit(mut self) -> Permit {
+        std::mem::take(&mut self.0)
+    }
+}
+
+impl Drop for Granted {
+    fn drop(&mut self) {
+        if let Some((share, amount)) = &self.1 {
+            share.granted.fetch_sub(*amount, Relaxed);
+        }
     }
 }
 
@@ -177,7 +215,21 @@ fn semaphore(size: u32) -> Arc<Semaphore> {
 impl Pool {
     /// Waits for all of the party's own part, and takes nothing from the total.
     pub(super) async fn take_own(&self) -> Permit {
-        [self.own.clone().acquire_many_owned(self.size).await.ok(), None]
+        self.exchange_own(Permit::default(), usize::MAX).await
+    }
+
+    /// Like [`Share::exchange`], but takes nothing from the total.
+    pub(super) async fn exchange_own(&self, old: Permit, amount: usize) -> Permit {
+        let amount = self.at_most(amount);
+        let kept = old.into_iter().next().flatten().and_then(|mut it| it.split(amount as usize));
+        match kept {
+            Some(kept) => [Some(kept), None],
+            None => [self.own.clone().acquire_many_owned(amount).await.ok(), None],
+        }
+    }
+
+    fn at_most(&self, amount: usize) -> u32 {
+        u32::try_from(amount).unwrap_or(u32::MAX).min(self.size)
     }
 
     fn new(size: u32, total: Option<Total>) -> Self {
@@ -211,10 +263,22 @@ mod tests {
     async fn a_request_with_all_memory_leaves_less_room_for_unread_responses() {
         let share = Shares::default().of(Some("a".to_owned()));
         share.unsent.iter().for_each(|it| it.store(20 << 20, Relaxed));
-        let all = share.memory.take_own().await;
-        assert!(share.is_congested());
+        let all = Granted::new(&share, share.memory.take_own().await);
+        assert_eq!(share.exceeded_unsent(), Some(16 << 20));
         drop(all);
-        assert!(!share.is_congested());
+        let _little = Granted::new(&share, share.take(&share.memory, 1).await);
+        let mut queued = pin!(share.memory.take_own());
+        assert!(poll!(&mut queued).is_pending() && !share.is_congested());
+    }
+
+    #[test]
+    fn unread_responses_of_another_party_leave_a_modest_limit() {
+        let share = Shares::default().of(Some("a".to_owned()));
+        for (own, all, limit) in [(2, 99, None), (3, 99, Some(2)), (9, 33, Some(8)), (9, 32, None)]
+        {
+            share.unsent.iter().zip([own, all]).for_each(|(it, n)| it.store(n << 20, Relaxed));
+            assert_eq!(share.exceeded_unsent().map(|it| it >> 20), limit, "{own} of {all}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,6 +18,7 @@ use swarm_model::view::View;
 use tokio::time::{sleep, timeout};
 
 use super::manifests::{Removal, translate};
+use crate::budget::parked;
 use crate::declarations::options::{Occasion, Options};
 use crate::errors::ApiError;
 use crate::serving::consistency::Read;
@@ -267,9 +268,12 @@ impl<'a> Hooks<'a> {
             if self.is_stored(hook).is_some() {
                 self.change(hook, Removal::Named).await?;
             }
-            while api.backend.view().services_owned_by(Some(key)).next().is_some() {
-                sleep(PAUSE).await;
-            }
+            let removal = async {
+                while api.backend.view().services_owned_by(Some(key)).next().is_some() {
+                    sleep(PAUSE).await;
+                }
+            };
+            parked(removal).await?;
             self.progress.has_begun = true;
             self.save().await?;
         }
@@ -284,24 +288,32 @@ impl<'a> Hooks<'a> {
         }
         self.change(hook, Removal::Pruned).await?;
 
-        let why = loop {
-            let view = api.backend.view();
-            let run =
-                view.services_owned_by(Some(key)).find_map(|it| view.newest_run(it.id).cloned());
-            match run.as_ref().map(|it| &it.phase) {
-                _ if !hook.runs() => return Ok(()),
-                Some(RunPhase::Complete) => return Ok(()),
-                Some(RunPhase::Active) => sleep(PAUSE).await,
-                Some(RunPhase::Failed { reason }) => break reason.clone(),
-                Some(other) => break format!("it was {}", other.word()),
-                None => break "it was removed, or its restartPolicy lets it never end".to_owned(),
-            }
-        };
+        if !hook.runs() {
+            return Ok(());
+        }
+        let Some(why) = parked(failure_of_run(api, key)).await? else { return Ok(()) };
         self.progress.has_begun = false;
         self.save().await?;
         if hook.is_removed(false) {
             self.change(hook, Removal::Named).await?;
         }
         Err(ApiError::conflict(format!("the hook {title} has failed: {why}")))
+    }
+}
+
+/// Waits for the end of a hook's run, and returns why it has failed.
+async fn failure_of_run(api: &Api, key: &ResourceKey) -> Option<String> {
+    loop {
+        let view = api.backend.view();
+        let run = view.services_owned_by(Some(key)).find_map(|it| view.newest_run(it.id).cloned());
+        match run.as_ref().map(|it| &it.phase) {
+            Some(RunPhase::Complete) => return None,
+            Some(RunPhase::Active) => sleep(PAUSE).await,
+            Some(RunPhase::Failed { reason }) => return Some(reason.clone()),
+            Some(other) => return Some(format!("it was {}", other.word())),
+            None => {
+                return Some("it was removed, or its restartPolicy lets it never end".to_owned());
+            }
+        }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use swarm_manifest::weight::Weight;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::process::allocator::Allocator;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
 
 use crate::errors::ApiError;
@@ -17,9 +17,22 @@ const PATIENCE: Duration = Duration::from_secs(8);
 
 /// The lock for plans. Clones share the same lock.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Planning(Arc<Mutex<()>>);
+pub(crate) struct Planning {
+    lock: Arc<Mutex<()>>,
+    /// The parties take turns here first, so an administrator waits for at most one of their plans.
+    parties: Arc<Mutex<()>>,
+}
 
 impl Planning {
+    /// Waits for the lock. `own` is the caller's turn in its party, and `None` for an administrator.
+    async fn turn(&self, own: Option<OwnedMutexGuard<()>>) -> [Option<OwnedMutexGuard<()>>; 3] {
+        let among_parties = match own {
+            Some(_) => Some(self.parties.clone().lock_owned().await),
+            None => None,
+        };
+        [Some(self.lock.clone().lock_owned().await), among_parties, own]
+    }
+
     /// Waits until this node is computing no other plan, then runs `work` in a thread.
     ///
     /// # Errors
@@ -31,7 +44,8 @@ impl Planning {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let Ok(turn) = timeout(PATIENCE, self.0.clone().lock_owned()).await else {
+        let turn = async { self.turn(crate::budget::step_turn().await).await };
+        let Ok(turn) = timeout(PATIENCE, Box::pin(turn)).await else {
             return Err(ApiError::unavailable("this node is computing other plans: try again"));
         };
         let work = move || {
@@ -72,6 +86,18 @@ mod tests {
     use std::sync::mpsc;
 
     #[tokio::test]
+    async fn an_administrator_waits_for_one_plan_of_the_parties() {
+        let (planning, party) =
+            (Planning::default(), || Arc::new(Mutex::new(())).try_lock_owned().ok());
+        let first = planning.turn(party()).await;
+        let (mut second, mut administrator) =
+            (pin!(planning.turn(party())), pin!(planning.turn(None)));
+        assert!(poll!(&mut second).is_pending() && poll!(&mut administrator).is_pending());
+        drop(first);
+        assert!(poll!(&mut second).is_pending() && poll!(&mut administrator).is_ready());
+    }
+
+    #[tokio::test]
     async fn an_abandoned_plan_keeps_the_lock_until_it_ends() {
         let planning = Planning::default();
         let (begun, begins) = tokio::sync::oneshot::channel();
@@ -85,7 +111,7 @@ mod tests {
             assert!(poll!(&mut first).is_pending());
             begins.await.expect("the first plan begins");
         }
-        assert!(planning.0.try_lock().is_err(), "the abandoned plan still holds the lock");
+        assert!(planning.lock.try_lock().is_err(), "the abandoned plan still holds the lock");
         end.send(()).expect("the first plan is still running");
         assert_eq!(planning.alone(|| 7).await, Ok(7));
     }

@@ -374,3 +374,43 @@ async fn a_compose_file_does_not_expand_beyond_the_limit_of_text() {
     let file = json!({"Name": "a", "Text": text, "Variables": {"A": "x".repeat(100_000)}});
     editor.refused("POST /v1/deploy", &file, "limit of 8 MiB").await;
 }
+
+/// A request with `text` as its file, which a comment fills to 7 MB.
+fn heavy_file(text: &str) -> Value {
+    json!({"Files": [{"Name": "a", "Text": format!("{text}\n#{}", "x".repeat(7_000_000))}]})
+}
+
+#[tokio::test]
+async fn a_deploy_that_waits_for_its_hook_holds_no_memory_of_the_pools() {
+    let [_, editor, other] = tenants().await;
+    let hook = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: a, annotations: {helm.sh/hook: pre-install}}\n\
+                spec: {template: {spec: {restartPolicy: Never, containers: [{name: a, image: IMAGE}]}}}";
+    let hook = hook.replace("IMAGE", &format!("'a@sha256:{}'", "0".repeat(64)));
+    let map = config_map("a").to_string();
+    let waiting = heavy_file(&format!("{map}\n---\n{hook}"));
+    let others = async {
+        while editor.get("/v1/services").await == json!([]) {
+            sleep(Duration::from_millis(20)).await;
+        }
+        other.ok("POST /v1/manifests?dry-run=true", &heavy_file(&map)).await;
+        let compose = json!({"Name": "a", "Text": "services: {}"});
+        editor.ok("POST /v1/deploy?dry-run=true", &compose).await;
+    };
+    tokio::select! {
+        ended = editor.send("POST /v1/manifests", &waiting) => panic!("no hook waits: {ended:?}"),
+        () = others => {}
+    }
+}
+
+#[tokio::test]
+async fn unread_responses_count_once_for_all_requests_of_their_party() {
+    let [_, editor, _] = tenants().await;
+    put_map(&editor, "a", 1_000_000).await;
+    let mut unread = Vec::new();
+    for _ in 0..31 {
+        unread.push(editor.open(&format!("GET {MAPS}/a"), &Value::Null).await);
+    }
+    let file = json!({"Files": [{"Name": "a", "Text": format!("#{}", "x".repeat(2_000_000))}]});
+    let all = join_all((0..4).map(|_| editor.send("POST /v1/manifests?dry-run=true", &file))).await;
+    assert!(all.iter().all(|(status, _)| *status != 429), "{all:?}");
+}
