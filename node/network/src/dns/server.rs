@@ -16,7 +16,7 @@ use super::message::{Question, Transport, Wanted, code, refused};
 use super::quota::{Permit, Quota};
 use super::resolve::Source;
 use super::upstream::Upstream;
-use super::{DNS_SERVER, search, stream, upstream};
+use super::{DNS_SERVER, outage, search, stream, upstream};
 use crate::device::open_namespace;
 use crate::kernel::Links;
 use crate::shared::{Resolvers, Shared};
@@ -253,8 +253,9 @@ impl Server {
         };
         let unchanged = || {
             let answer = upstream::ask(&servers, question, message, transport, until);
-            let asked = servers.iter().map(|it| it.address).collect();
-            self.shared.outage().note(asked, answer.is_some(), now());
+            if self.shared.outage().suspects(outage::is_answer(answer.as_deref()), now()) {
+                self.start_probe(servers.iter().map(|it| it.address).collect());
+            }
             answer
         };
         let found = |records| self.write(question, Answer::Found(records));
@@ -266,6 +267,16 @@ impl Server {
             }
             Some(records) => Some(found(records)),
         }
+    }
+
+    /// Probes on a thread of its own, so that the client's answer does not wait.
+    fn start_probe(&self, servers: Vec<SocketAddr>) {
+        let shared = self.shared.clone();
+        let thread = thread::Builder::new().name("names-probe".to_owned()).stack_size(STACK);
+        drop(thread.spawn(move || {
+            let is_answered = outage::probe(&servers, now() + UPSTREAM_TIMEOUT);
+            shared.outage().note(servers, is_answered, now());
+        }));
     }
 
     fn write(&self, question: &Question, mut answer: Answer) -> Vec<u8> {
