@@ -24,6 +24,7 @@ mod objects;
 mod openapi;
 mod operations;
 mod port;
+mod readers;
 mod replica;
 mod routes;
 mod services;

@@ -31,6 +31,7 @@ use crate::admission;
 use crate::data::volumes;
 use crate::errors::ApiError;
 use crate::networks::new_subnets;
+use crate::readers;
 use crate::serving::call::Call;
 use crate::serving::change::Change;
 use crate::serving::filters::Filters;
@@ -355,6 +356,9 @@ fn users(view: &View, id: ObjectId) -> Vec<&swarm_model::service::Service> {
     responses((status = 200, description = "deleted", body = Written))))]
 pub(super) async fn remove(api: &Call, kind: Kind, reference: &str) -> Result<Written, ApiError> {
     let change = Change::new(api, reference)?;
-    let done = change.object(kind, |id| Op::remove_object(kind, id)).await?;
-    Ok(done)
+    let find = |view: &View| {
+        let id = change.object_in(view, kind)?;
+        readers::check_unread(view, id).map(|()| id)
+    };
+    change.apply(find, |id| Op::remove_object(kind, id)).await
 }

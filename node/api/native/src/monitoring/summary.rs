@@ -24,6 +24,7 @@ use swarm_model::view::View;
 
 use crate::budget;
 use crate::errors::ApiError;
+use crate::readers::read_by;
 use crate::services::{self, progress};
 use crate::serving::consistency::Read;
 use crate::serving::request::Params;
@@ -194,7 +195,7 @@ fn of_service(view: &View, entry: ServiceEntry, tasks: &[&Task], now: Timestamp)
         } else {
             entry.chosen_ports
         },
-        uses: runtime.program().uses().map(|it| it.id).collect(),
+        uses: runtime.program().uses().map(|it| it.id).chain(read_by(view, &service)).collect(),
         progress: if is_settled { None } else { progress_of(view, &service, now) },
     }
 }

@@ -69,27 +69,20 @@ impl Change {
         self.apply(find, op).await
     }
 
-    /// Finds the object of the given kind and proposes `op` for that object.
-    pub(crate) async fn object(
-        &self,
-        kind: Kind,
-        op: impl FnOnce(ObjectId) -> Op,
-    ) -> Result<Written, ApiError> {
-        self.apply(|view| self.object_in(view, kind), op).await
-    }
-
     /// Finds the object of the given kind.
     pub(crate) async fn find(&self, kind: Kind) -> Result<ObjectId, ApiError> {
         self.api.settle(&self.reference, |view| self.object_in(view, kind)).await
     }
 
-    fn object_in(&self, view: &View, kind: Kind) -> Result<ObjectId, ApiError> {
+    /// The object of the given kind in `view`.
+    pub(crate) fn object_in(&self, view: &View, kind: Kind) -> Result<ObjectId, ApiError> {
         let object = resolve::object(view, kind, &self.reference)?;
         resolve::certain(kind, &self.reference, object.spec.name().as_str())?;
         Ok(object.id)
     }
 
-    async fn apply<T: Copy + Display>(
+    /// Proposes `op` for the id that `find` returns.
+    pub(crate) async fn apply<T: Copy + Display>(
         &self,
         find: impl Fn(&View) -> Result<T, ApiError>,
         op: impl FnOnce(T) -> Op,

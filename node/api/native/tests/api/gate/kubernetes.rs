@@ -208,3 +208,26 @@ async fn a_caller_is_told_exactly_the_kinds_that_it_may_list() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_kubectl_removes_a_secret_that_a_workload_reads() {
+    let (root, mut web) = (User::root(), deployment("web"));
+    let user = root.user("e", &["editor shop"]).await.within("shop");
+    web["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
+        json!([{"secretRef": {"name": "read"}}]);
+    let secret = |name| object("v1", "Secret", name, json!({"stringData": {"key": name}}));
+    for object in [secret("read"), secret("idle"), web] {
+        user.ok(APPLY, &file("shop", &object)).await;
+    }
+    let secrets = user.get("/v1/secrets").await;
+    let id = |name: &str| {
+        let mut all = secrets.as_array().unwrap().iter();
+        all.find(|it| it["Spec"]["Name"].as_str().unwrap().starts_with(name)).unwrap()["ID"].clone()
+    };
+    let path = |name| format!("/v1/secrets/{}", id(name).as_str().unwrap());
+    user.refused(&format!("DELETE {}", path("read")), &Value::Null, "in use by service web").await;
+    let uses = user.get("/v1/summary").await["Services"][0]["Uses"].clone();
+    assert!(uses.as_array().unwrap().contains(&id("read")), "{uses}");
+    user.delete(&path("idle")).await;
+    user.delete("/api/v1/namespaces/shop/secrets/read").await;
+}
