@@ -15,6 +15,18 @@ pub trait Fence: Debug + Send + Sync {
     fn refusal(&self, address: IpAddr) -> Option<String>;
 }
 
+/// Whether `address` means nothing outside of its machine or site.
+pub fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(it) => {
+            // RFC 6598 has the addresses of carriers' NATs, which VPNs use too.
+            let is_shared = matches!(it.octets(), [100, 64..128, ..]);
+            it.is_private() || it.is_loopback() || it.is_link_local() || is_shared
+        }
+        IpAddr::V6(it) => it.is_unique_local() || it.is_loopback() || it.is_unicast_link_local(),
+    }
+}
+
 /// The addresses of `host`, if `fence` allows all of them. Behind a proxy, a name may have none.
 ///
 /// # Errors

@@ -4,9 +4,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use swarm_gate::alerts::destination::FENCED;
 use swarm_model::alert::AlertChannel;
 use swarm_model::view::View;
-use swarm_web::fence::Fence;
+use swarm_web::fence::{Fence, is_private};
 
 use super::part::Alerts;
 use crate::network::sandbox::Sandbox;
@@ -28,17 +29,13 @@ pub(super) fn of(alerts: &Alerts, channel: &AlertChannel) -> Option<Box<dyn Fenc
 
 impl Fence for Outside {
     fn refusal(&self, address: IpAddr) -> Option<String> {
-        let is_inside = match address {
-            IpAddr::V4(it) => {
-                let has_it = |id| self.view.subnet(id).is_some_and(|subnet| subnet.contains(it));
-                // RFC 6598 has the addresses of carriers' NATs, which VPNs use too.
-                let is_shared = matches!(it.octets(), [100, 64..128, ..]);
-                it.is_private() || is_shared || self.view.networks().any(|(id, _)| has_it(id))
-            }
-            IpAddr::V6(it) => it.is_unique_local(),
+        let is_in_network = |id| match address {
+            IpAddr::V4(it) => self.view.subnet(id).is_some_and(|subnet| subnet.contains(it)),
+            IpAddr::V6(_) => false,
         };
+        let is_inside =
+            is_private(address) || self.view.networks().any(|(id, _)| is_in_network(id));
         // The address would tell the tenant what a name of the site stands for.
-        let why = "a tenant's channel may not connect to a node or a private address";
-        (is_inside || !self.sandbox.may_reach(&self.view, address)).then(|| why.to_owned())
+        (is_inside || !self.sandbox.may_reach(&self.view, address)).then(|| FENCED.to_owned())
     }
 }

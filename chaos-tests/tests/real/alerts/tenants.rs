@@ -40,7 +40,7 @@ async fn a_tenants_channel_gets_its_alerts_and_reaches_only_outside_addresses() 
         ] {
             let channel = "swarm -n shop alert channel";
             let script = format!(
-                "{channel} add closed {target}; {channel} test closed 2>&1 || true; {channel} rm closed"
+                "if {channel} add closed {target} 2>&1; then {channel} test closed 2>&1 || true; {channel} rm closed; fi"
             );
             let said = node.run(&script).await?;
             ensure!(said.contains("may not connect to a node or a private"), "{target}: {said}");

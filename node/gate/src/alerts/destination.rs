@@ -8,6 +8,9 @@ use swarm_model::alert::ChannelKind;
 use swarm_model::percent::decode;
 use swarm_web::{WebUrl, check_authorities};
 
+/// The refusal of an address that a tenant's channel must not reach.
+pub const FENCED: &str = "a tenant's channel may not connect to a node or a private address";
+
 /// Where a channel delivers. It is stored as encrypted JSON.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -56,6 +56,19 @@ pub(super) async fn read(api: &Api, params: &Params) -> Result<Read, ApiError> {
 
 pub(super) async fn commit(api: &Api, write: &Write, id: &str, edit: AlertEdit) -> Answer {
     edit.validate().map_err(ApiError::invalid)?;
+    let is_for_all = matches!(
+        edit,
+        AlertEdit::Silence(AlertSilence { target: AlertTarget::Cluster, .. })
+            | AlertEdit::Rule(None, ..)
+            | AlertEdit::Settings(_)
+    );
+    // Other callers are refused for their rights.
+    let selected = api.backend.selection().namespace().filter(|_| api.backend.rights().is_admin());
+    if let Some(tenant) = selected.filter(|it| is_for_all && api.backend.view().is_tenant(it)) {
+        return Err(ApiError::invalid(format!(
+            "this would apply to all namespaces, not only to {tenant}: name a service, or select no tenant"
+        )));
+    }
     let applied = api.propose(write, Op::Alerts(Box::new(edit))).await?;
     api.view_at(applied.revision).await;
     Ok(answer::json(StatusCode::OK, &write_response::of(&applied, id)))

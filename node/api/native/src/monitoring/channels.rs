@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use swarm_access::Action;
 use swarm_access::resources::{ALERT_CHANNELS, CREATE, DELETE, LIST, TENANT_CHANNELS, UPDATE};
 use swarm_alerts::one_line;
-use swarm_gate::alerts::destination::Destination;
+use swarm_gate::alerts::destination::{Destination, FENCED};
 use swarm_model::alert::{AlertChannel, AlertEdit, ChannelOwner};
 use swarm_model::id::ObjectId;
 use swarm_model::namespace::Namespace;
@@ -93,6 +93,11 @@ pub(crate) async fn store(
         return Err(ApiError::too_large(format!("a tenant's channel has at most {most} KiB")));
     }
     let host = one_line(&destination.validate(kind).map_err(ApiError::invalid)?);
+    // Each delivery checks the addresses of a name.
+    let is_fenced = tenant.as_ref().is_some_and(|it| api.backend.view().is_sandboxed(it));
+    if is_fenced && host.trim_matches(['[', ']']).parse().is_ok_and(swarm_web::fence::is_private) {
+        return Err(ApiError::forbidden(FENCED));
+    }
     let id = ObjectId::from_raw(api.backend.draw_id());
     let sealed = api.backend.seal(id, plain.into()).await.map_err(|error| api.refused(error))?;
     let channel = AlertChannel {

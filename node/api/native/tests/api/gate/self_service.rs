@@ -147,6 +147,10 @@ async fn an_owner_manages_the_channels_of_its_tenant_alone() {
     root.ok("POST /v1/roles", &json!({"Name": "pager", "Rules": [rule]})).await;
     root.user("pager", &["pager shop"]).await.refused(add, &hook("a", "a"), "pods/log").await;
 
+    for url in ["http://10.1.2.3:8080/a", "http://[fd00::1]/a", "http://127.0.0.1/a"] {
+        let inside = json!({"Name": "a", "Kind": "webhook", "URL": url});
+        owner.refused(add, &inside, "a private address").await;
+    }
     owner.refused(add, &hook("a", &"a".repeat(20_000)), "at most 16 KiB").await;
     for name in ["a", "b", "c"] {
         owner.ok(add, &hook(name, "shop")).await;
@@ -157,4 +161,16 @@ async fn an_owner_manages_the_channels_of_its_tenant_alone() {
     root.delete("/v1/namespaces/shop").await;
     let left = Vec::from_iter(root.fake.view().alerts.channels.iter().map(AlertChannel::title));
     assert_eq!(left, ["blog/hook"]);
+}
+
+#[tokio::test]
+async fn a_change_of_all_alerts_is_refused_if_it_seems_to_be_for_one_tenant() {
+    let (root, _) = tenants().await;
+    for (line, body) in [
+        ("POST /v1/alerts/silences", json!({"Rule": "service-down", "DurationMs": 60_000})),
+        ("POST /v1/alerts/rules/service-down", json!({"Enabled": false})),
+    ] {
+        root.within("shop").refused(line, &body, "would apply to all namespaces").await;
+        root.ok(line, &body).await;
+    }
 }
