@@ -78,6 +78,22 @@ pub(super) fn split_volumes(view: &View, spec: &ServiceSpec) -> Vec<String> {
     warnings.into_iter().collect()
 }
 
+/// A warning for each volume of a standalone container whose data are only on other nodes.
+pub(super) fn elsewhere(view: &View, spec: &ServiceSpec) -> Vec<String> {
+    let Some(here) = spec.task_template.standalone().map(|it| it.node) else { return Vec::new() };
+    let warning = |mount: &swarm_model::mount::VolumeSource| {
+        let nodes = &view.volume_data.get(&mount.volume?)?.nodes;
+        (!nodes.is_empty() && !nodes.contains_key(&here)).then(|| {
+            format!(
+                "volume {} starts empty here, since its data are on another node: `swarm service run` \
+                 reaches the data of a service",
+                mount.name
+            )
+        })
+    };
+    spec.task_template.runtime.program().node_volumes().filter_map(warning).collect()
+}
+
 /// A warning for each volume that Docker would have given to the first slot, if `spec` uses a directory instead.
 pub(super) fn passed_over(view: &View, spec: &ServiceSpec) -> Vec<String> {
     let mounts = spec.task_template.runtime.program().volumes();
@@ -178,6 +194,8 @@ async fn of_image(api: &Api, spec: &ServiceSpec, image: &str, root: String) -> O
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use swarm_model::id::{NodeId, ObjectId};
+    use swarm_model::volume_data::VolumeData;
 
     use super::*;
 
@@ -188,6 +206,26 @@ mod tests {
             "TaskTemplate": {"Runtime": {"Container": container}, "Placement": {"Constraints": constraints}},
         }));
         at_risk(&spec.expect("a spec"), &volumes.iter().map(|it| (*it).to_owned()).collect())
+    }
+
+    #[test]
+    fn a_container_is_told_that_the_data_of_its_volume_are_on_another_node() {
+        let (volume, node) = (ObjectId::from_raw(7), NodeId::from_raw);
+        let source = json!({"Volume": {"Name": "db", "VolumeID": volume}});
+        let program = json!({"Mounts": [{"Target": "/db", "Source": source}]});
+        let container =
+            json!({"Image": "db:1", "Program": program, "Standalone": {"NodeID": node(1)}});
+        let spec = serde_json::from_value(json!({
+            "Name": "db", "Mode": {"Replicated": {"Replicas": 1}},
+            "TaskTemplate": {"Runtime": {"Container": container}},
+        }));
+        let spec = spec.expect("a spec");
+        for (holders, expect) in [(&[][..], 0), (&[1], 0), (&[1, 2], 0), (&[2], 1)] {
+            let nodes = holders.iter().map(|it| (node(*it), BTreeSet::new())).collect();
+            let mut view = View::default();
+            view.volume_data.insert(volume, VolumeData { nodes, ..Default::default() }.into());
+            assert_eq!(elsewhere(&view, &spec).len(), expect, "{holders:?}");
+        }
     }
 
     #[test]

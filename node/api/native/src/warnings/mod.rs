@@ -117,6 +117,7 @@ async fn of_service(
         warnings.extend(task_address::warning(view, template));
         warnings.extend(data::split_folders(view, spec));
         warnings.extend(data::split_volumes(view, spec));
+        warnings.extend(data::elsewhere(view, spec));
         warnings.extend(data::passed_over(view, spec));
         if let Some(previous) = previous {
             let (heard, old) = (api.backend.heard(), &previous.spec.task_template);
