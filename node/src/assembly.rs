@@ -419,7 +419,7 @@ async fn start_agent(
         runtimes: all.worker.runtimes.clone(),
         proxy: all.proxying.proxy.variables.clone(),
         identities: crate::identity::identities(&all.access),
-        catalog: all.catalog.clone(),
+        catalog: all.worker.catalog.clone(),
         publisher: crate::network::publisher(core),
         images,
         volumes,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use swarm_net::late::Late;
 use swarm_shipping::Shipper;
 use swarm_state::store::Converter;
 
@@ -39,8 +38,6 @@ pub(crate) struct Features {
     pub(crate) recovery: Arc<Recovery>,
     /// `NAME:PORT`, if the node advertises a DNS name.
     pub(crate) host: Option<String>,
-    /// Reads the sources of inputs, once the APIs are there.
-    pub(crate) catalog: Late<swarm_model::catalog::Catalog>,
 }
 
 impl Features {
@@ -85,7 +82,6 @@ impl Features {
                 order,
                 peer_incarnations,
             }),
-            catalog: Late::new(),
             core,
             worker,
             custody,

@@ -167,7 +167,7 @@ async fn serve(
     let (node, mesh) = start(given, tasks, &mut addresses).await?;
     let pid_file = PidFile::write(dir);
     let (core, all) = (node.core().clone(), parts.insert(node.all.clone()).clone());
-    all.catalog.set(frontend.catalog());
+    all.worker.catalog.set(frontend.catalog());
     let (serving, is_displaced) = serve_apis(&**frontend, dir, read_only, node, tasks)?;
     if core.standing.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));

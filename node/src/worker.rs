@@ -28,6 +28,8 @@ part! {
         images: Option<NodeImages>,
         /// The statuses of this node's tasks. Set once the agent runs.
         board: Late<Arc<StatusTable>>,
+        /// Reads the inputs of pods. Set once the API exists.
+        catalog: Late<swarm_model::catalog::Catalog>,
         /// The volumes that have data on this node.
         volumes: Arc<Volumes>,
         /// The volumes that are file systems of their own.
@@ -57,6 +59,7 @@ impl Worker {
             logs,
             images,
             board: Late::new(),
+            catalog: Late::new(),
             volumes,
             mounts,
             holds,

@@ -50,7 +50,7 @@ pub struct Disk {
 pub enum Obstacle {
     /// The trust rules of its namespace refuse its image, for this reason.
     Distrust(String),
-    /// The source of a bind mount, a device or the program is gone.
+    /// The source of a bind mount, a device, the program or an input of a pod is gone.
     MissingPath(String),
     /// The directory of the volume with this name is gone.
     LostVolume(String),

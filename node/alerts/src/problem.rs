@@ -13,6 +13,8 @@ use crate::policy::Policy;
 
 /// The cluster as the object of a problem.
 pub(crate) const CLUSTER: (AlertTarget, &str) = (AlertTarget::Cluster, "cluster");
+const CHECK_TARGET: &str = "Check the target and the node, then try again.";
+const ASK_ADMINISTRATOR: &str = "An administrator sees the cause in the volume's list of backups.";
 
 /// `text` as one short line, without characters that control a terminal or the direction of writing.
 pub fn one_line(text: &str) -> String {
@@ -90,7 +92,7 @@ pub(crate) fn of_plan(
             "Try the command of --backup-pre in the task with `swarm exec`. Correct it or what it needs, then \
              back up again."
         }
-        false => "Check the target and the node, then try again.",
+        false => CHECK_TARGET,
     };
     let volume =
         view.objects.get(&id).map(|it| ("volume", it.spec.name().to_string(), it.spec.namespace()));
@@ -104,7 +106,11 @@ pub(crate) fn of_plan(
         return Some(new(rule, CLUSTER, [&summary, cause, step], Verb::BackUpCluster.alone()));
     };
     // An error names the target, which tenants must not learn.
-    let cause = if view.is_tenant(namespace) { &last } else { cause };
+    let (cause, step) = match view.is_tenant(namespace) {
+        true if step == CHECK_TARGET => (&*last, ASK_ADMINISTRATOR),
+        true => (&*last, step),
+        false => (cause, step),
+    };
     let summary = format!("The backup of {kind} {name} {state}");
     let advice = Verb::BackUpVolume.within(namespace, &name);
     Some(new(rule, (AlertTarget::Volume(id), &name), [&summary, cause, step], advice))

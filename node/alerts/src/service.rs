@@ -133,7 +133,8 @@ impl<'a> Examination<'a> {
             let (first, last) = (*own.values().min()?, *own.values().max()?);
             let is_current = matches!(state, SlotState::Failing(_))
                 || self.now.since(last) < last.since(first).clamp(RECOVERY.0, RECOVERY.1);
-            (is_current && own.len().max(next.restart.streak as usize) >= threshold).then(|| {
+            let streak = next.restart.streak.max(crate::pod::streak(next));
+            (is_current && own.len().max(streak as usize) >= threshold).then(|| {
                 let task = self.last_ended(|it| it.slot == slot);
                 self.found(AlertRule::Restarts, &self.counted("keeps restarting"), task, READ_LOGS)
             })

@@ -14,6 +14,8 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
+use crate::pod;
+
 /// Whether a slot does its work.
 #[derive(Clone, Copy)]
 pub(crate) enum SlotState<'a> {
@@ -79,7 +81,7 @@ pub(crate) fn state<'a>(
         |ended: &Task| task.restart.streak > 1 && last_exit(ended) != Some(ExitStatus::default());
     let is_excused = awaits_turn || task.status.is_restarting() && !is_repeated(task);
     let has_error = !task.status.error.is_empty() && !task.status.runs() && !is_excused;
-    if has_error || task.status.containers.iter().any(cannot_start) {
+    if has_error || task.status.containers.iter().any(cannot_start) || pod::keeps_failing(task) {
         return Some(SlotState::Failing(task));
     }
     let repeats = |it: &&Task| {
@@ -127,13 +129,17 @@ pub(crate) fn ended_at(task: &Task) -> Option<Timestamp> {
     let has_ended = task.status.state == ObservedState::Failed
         || task.status.state == ObservedState::Complete && task.slot.run().is_none();
     let in_place = task.status.restarts.filter(|it| it.count > 0).map(|it| it.ended_at);
+    let in_place = in_place.or_else(|| Some(pod::last_end(task)?.ended_at));
     // The clock of the task's node may be ahead.
     has_ended.then_some(task.status.since).or(in_place).map(|it| it.min(task.meta.updated_at))
 }
 
 /// How the program of `task` last ended.
 pub(crate) fn last_exit(task: &Task) -> Option<ExitStatus> {
-    task.status.exit.or_else(|| task.status.restarts?.last_exit)
+    task.status
+        .exit
+        .or_else(|| task.status.restarts?.last_exit)
+        .or_else(|| pod::last_end(task)?.exit)
 }
 
 /// What is wrong with `task`, in words.

@@ -14,6 +14,7 @@ use swarm_model::view::View;
 use crate::advice::Verb;
 use crate::policy::Policy;
 use crate::problem;
+use crate::returns::Returns;
 use crate::slot::last_exit;
 
 /// A daemon has recovered when it has run for this time.
@@ -21,9 +22,13 @@ const RECOVERY: Duration = Duration::from_secs(900);
 /// The highest threshold of a rule.
 const KEPT_MAX: usize = 100;
 
-/// The start number of each node, and the times of its restarts in the last hour.
+/// How often the nodes have come back.
 #[derive(Debug, Default)]
-pub struct Starts(BTreeMap<NodeId, (u64, Vec<Timestamp>)>);
+pub struct Starts {
+    /// The start number of each node, and the times of its restarts in the last hour.
+    boots: BTreeMap<NodeId, (u64, Vec<Timestamp>)>,
+    returns: Returns,
+}
 
 fn forget_old(times: &mut Vec<Timestamp>, now: Timestamp) {
     times.retain(|it| *it <= now && now.since(*it) < HOUR);
@@ -40,16 +45,17 @@ impl Starts {
     ) -> Vec<Timestamp> {
         earlier.push(now);
         forget_old(&mut earlier, now);
-        self.0.insert(id, (boot, earlier.clone()));
+        self.boots.insert(id, (boot, earlier.clone()));
         earlier
     }
 
     /// Counts the starts that `view` shows.
     pub fn note(&mut self, view: &View, now: Timestamp) {
-        self.0.retain(|id, _| view.nodes.contains_key(id));
+        self.returns.note(view, now);
+        self.boots.retain(|id, _| view.nodes.contains_key(id));
         for node in view.nodes.values() {
             let boot = node.status.incarnation.boot();
-            let (known, times) = self.0.entry(node.id).or_insert((boot, Vec::new()));
+            let (known, times) = self.boots.entry(node.id).or_insert((boot, Vec::new()));
             if boot > *known {
                 *known = boot;
                 times.push(now);
@@ -72,6 +78,7 @@ impl Starts {
             problem.caused_by = problem.caused_by.or(cause);
         }
         all.extend(nodes);
+        self.returns.add_problems(view, now, all);
     }
 
     fn problems(&self, view: &View, now: Timestamp) -> Vec<AlertProblem> {
@@ -81,7 +88,7 @@ impl Starts {
         let changed = view.nodes.values().filter(|it| is_recent(it.meta.updated_at));
         let found = changed.filter(|_| settings.enabled).filter_map(|node| {
             let target = AlertTarget::Node(node.id);
-            let times = self.0.get(&node.id).map_or(&[][..], |(_, times)| times);
+            let times = self.boots.get(&node.id).map_or(&[][..], |(_, times)| times);
             let is_frequent = times.len() >= settings.threshold as usize
                 && times.last().is_some_and(|it| is_recent(*it));
             // Other nodes may have missed the starts, so an alert that fires goes on without the count.

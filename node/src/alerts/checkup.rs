@@ -86,6 +86,15 @@ pub(super) async fn run(
     };
     let mut facts = worker.work.run(read).await;
 
+    if let Some(&catalog) = worker.catalog.get().filter(|_| is_on(AlertRule::CannotRestart)) {
+        facts.obstacles.extend(tasks.iter().filter(|it| it.1.takes_work()).filter_map(
+            |(service, task)| {
+                let gone = Obstacle::MissingPath(super::inputs::missing(catalog, view, task)?);
+                Some((service.spec.namespace.clone(), service.spec.name.to_string(), gone))
+            },
+        ));
+    }
+
     let leads = worker.leadership.borrow().is_some();
     if is_on(AlertRule::Doctor) {
         facts.failed_check = failed_check(worker, view, leads).await;

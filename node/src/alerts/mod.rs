@@ -4,6 +4,7 @@ mod checkup;
 mod courier;
 mod destination;
 mod fence;
+mod inputs;
 mod losses;
 mod machine;
 pub(crate) mod part;

@@ -4,6 +4,7 @@
 //! `exec`, `attach` and `port-forward`.
 
 mod access;
+mod alerts;
 mod api;
 mod bad_input;
 mod claims;

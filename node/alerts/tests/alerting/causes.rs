@@ -9,7 +9,7 @@ use swarm_data::copies::{Copies, SnapshotKind};
 use swarm_data::sample;
 use swarm_model::alert::{AlertRule, HOUR};
 use swarm_model::command::{Op, StatusReport};
-use swarm_model::container_status::{ContainerPhase, ContainerStatus, WaitReason};
+use swarm_model::container_status::{ContainerEnd, ContainerPhase, ContainerStatus, WaitReason};
 use swarm_model::edit::Edit;
 use swarm_model::id::{Incarnation, NodeId, ObjectId};
 use swarm_model::labels::Labelled as _;
@@ -66,6 +66,59 @@ fn a_pod_whose_container_cannot_start_is_down_within_its_start_timeout() {
         let container = ContainerStatus { state: ContainerPhase::Waiting(reason), ..new };
         change(&mut site, |it| it.containers.push(container));
         site.run(110);
+        assert_eq!(site.told(), expect);
+    }
+}
+
+/// Lets the container of a pod end with `exit` for the `number`th time, and then be in `state`.
+fn end_container(site: &mut Site, number: u32, exit: ExitStatus, state: ContainerPhase) {
+    let (now, runs) = (site.now(), matches!(state, ContainerPhase::Running(_)));
+    let end =
+        ContainerEnd { exit: Some(exit), started_at: now, ended_at: now, message: String::new() };
+    let (restarts, new) =
+        (number - u32::from(!runs), ContainerStatus::new("a".into(), ContainerRole::Main));
+    let container =
+        ContainerStatus { state, last: Some(end), restarts, streak: restarts, ready: runs, ..new };
+    change(site, |it| it.containers = vec![container]);
+}
+
+#[test]
+fn a_new_pod_whose_container_keeps_exiting_is_down_unless_its_node_has_rebooted() {
+    let failure = ExitStatus { code: Some(3), ..ExitStatus::default() };
+    for (number, exit, expect) in [
+        (2, failure, &["service-down web"][..]),
+        (1, failure, &NOTHING),
+        (2, ExitStatus::default(), &NOTHING),
+    ] {
+        let mut site = Site::new(1);
+        site.start = u64::MAX;
+        site.create(service("web", 1, "good"));
+        site.run(30);
+        end_container(&mut site, number, exit, ContainerPhase::Waiting(WaitReason::BackOff));
+        site.run(110);
+        assert_eq!(site.told(), expect);
+        let causes = || site.problems.iter().map(|it| &it.cause);
+        assert!(causes().all(|it| it.ends_with("exit code 3")), "{:?}", site.problems);
+    }
+}
+
+#[test]
+fn the_restarts_within_a_ready_pod_count_like_those_of_a_task() {
+    let failure = ExitStatus { code: Some(3), ..ExitStatus::default() };
+    let killed = ExitStatus { oom_killed: true, ..failure };
+    for (times, exit, expect) in [
+        (1, failure, &NOTHING[..]),
+        (7, failure, &["restarts web"]),
+        (1, killed, &["out-of-memory web"]),
+    ] {
+        let mut site = Site::new(1);
+        site.create(service("web", 1, "good"));
+        site.run(30);
+        for number in 1..=times {
+            let state = ContainerPhase::Running(site.now());
+            end_container(&mut site, number, exit, state);
+            site.run(60);
+        }
         assert_eq!(site.told(), expect);
     }
 }
@@ -139,6 +192,27 @@ fn a_daemon_that_keeps_restarting_gives_one_message_and_a_few_reboots_give_none(
     assert_eq!(site.told(), ["restarts n1"]);
     site.run(1500);
     assert_eq!(site.told(), ["restarts n1", "-restarts n1"]);
+}
+
+#[test]
+fn a_link_that_comes_and_goes_gives_one_message_and_a_few_short_losses_give_none() {
+    let (mut site, other) = (Site::new(2), NodeId::from_raw(2));
+    site.run(5);
+    let lose = |site: &mut Site, pause| {
+        site.set(other, Reachability::Down);
+        site.run(20);
+        site.set(other, Reachability::Ready);
+        site.run(pause);
+    };
+    for pause in [40, 40, 40, 3600, 40] {
+        lose(&mut site, pause);
+    }
+    assert_eq!(site.told(), NOTHING);
+    (0..20).for_each(|_| lose(&mut site, 40));
+    assert_eq!(site.told(), ["node-down n2"]);
+    assert_eq!(site.problems[0].summary, "Node n2 keeps losing its connection");
+    site.run(1500);
+    assert_eq!(site.told(), ["node-down n2", "-node-down n2"]);
 }
 
 #[test]

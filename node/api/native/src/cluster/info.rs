@@ -211,22 +211,20 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
             let (running, desired) = (run.succeeded.count(), run.completions);
             return failed.then_some(ShortService { name, namespace, running, desired, reason });
         }
-        (counts.running_tasks < counts.desired_tasks).then(|| ShortService {
+        let problem = swarm_alerts::shortage(view, service, now);
+        (problem.is_some() || counts.running_tasks < counts.desired_tasks).then(|| ShortService {
             name,
             namespace,
             running: counts.running_tasks,
             desired: counts.desired_tasks,
-            reason: reason(view, service, now),
+            reason: problem.map_or_else(|| awaited(view, service, now), |it| it.cause),
         })
     });
     short.collect()
 }
 
-/// Why tasks of `service` do not run: the cause of its problem, or else what it waits for.
-fn reason(view: &View, service: &Service, now: Timestamp) -> String {
-    if let Some(problem) = swarm_alerts::shortage(view, service, now) {
-        return problem.cause;
-    }
+/// Why tasks of a `service` without a problem do not run.
+fn awaited(view: &View, service: &Service, now: Timestamp) -> String {
     let tasks = || view.tasks_of(service.id);
     let done = tasks().filter(|it| swarm_control::outlook(view, it, now) == Outlook::Done).count();
     let mut waiting = tasks().filter(|it| it.is_active() && !it.status.runs()).peekable();
