@@ -148,7 +148,7 @@ async fn explain_loss(global: &Global, failure: &mut Failure) {
         }
         Ok(Ok(_)) => {
             failure.message +=
-                "; the cluster still answers, so you may have lost a grant: see `swarm whoami`"
+                "; the cluster still answers: try again, or check your grants with `swarm whoami`"
         }
         Ok(Err(_)) | Err(_) => {}
     }

@@ -48,7 +48,8 @@ async fn count(api: &Api, id: ObjectId) -> Result<(), ApiError> {
     let mut starts = recent(&key);
     if starts.len() >= STARTS_MAX {
         return Err(ApiError::too_many(format!(
-            "users start at most {STARTS_MAX} backups of a volume in 24 hours: use `swarm volume snapshot`"
+            "users start at most {STARTS_MAX} backups of a volume in 24 hours, failed ones included; its schedule \
+             goes on: use `swarm volume snapshot`"
         )));
     }
     starts.push(now);
