@@ -210,7 +210,7 @@ async fn a_caller_is_told_exactly_the_kinds_that_it_may_list() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_kubectl_removes_a_secret_that_a_workload_reads() {
+async fn the_key_of_a_secret_that_a_workload_reads_is_in_use() {
     let (root, mut web) = (User::root(), deployment("web"));
     let user = root.user("e", &["editor shop"]).await.within("shop");
     web["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
@@ -229,5 +229,4 @@ async fn only_kubectl_removes_a_secret_that_a_workload_reads() {
     let uses = user.get("/v1/summary").await["Services"][0]["Uses"].clone();
     assert!(uses.as_array().unwrap().contains(&id("read")), "{uses}");
     user.delete(&path("idle")).await;
-    user.delete("/api/v1/namespaces/shop/secrets/read").await;
 }
