@@ -10,7 +10,6 @@ use swarm_model::task::{ExitStatus, Task};
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 
-use crate::pod;
 use crate::slot::{ended_at, last_exit};
 
 /// The period in which restarts are counted.
@@ -47,8 +46,7 @@ impl Ends {
         for task in tasks {
             let Some(at) = ended_at(task) else { continue };
             let key = (task.slot, task.template_version);
-            let run =
-                (task.id, task.status.restarts.map_or_else(|| pod::restarts(task), |it| it.count));
+            let run = (task.id, task.status.restarts.map_or(0, |it| it.count));
             self.recent.entry(key).or_default().insert(run, at);
             if crashed_at(task).is_some() && at > self.explained_until && task.slot.run().is_none()
             {

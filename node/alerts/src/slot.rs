@@ -129,17 +129,13 @@ pub(crate) fn ended_at(task: &Task) -> Option<Timestamp> {
     let has_ended = task.status.state == ObservedState::Failed
         || task.status.state == ObservedState::Complete && task.slot.run().is_none();
     let in_place = task.status.restarts.filter(|it| it.count > 0).map(|it| it.ended_at);
-    let in_place = in_place.or_else(|| Some(pod::last_end(task)?.ended_at));
     // The clock of the task's node may be ahead.
     has_ended.then_some(task.status.since).or(in_place).map(|it| it.min(task.meta.updated_at))
 }
 
 /// How the program of `task` last ended.
 pub(crate) fn last_exit(task: &Task) -> Option<ExitStatus> {
-    task.status
-        .exit
-        .or_else(|| task.status.restarts?.last_exit)
-        .or_else(|| pod::last_end(task)?.exit)
+    task.status.exit.or_else(|| task.status.restarts?.last_exit)
 }
 
 /// What is wrong with `task`, in words.

@@ -28,6 +28,7 @@ use swarm_network::floating::Standing;
 use swarm_web::Web;
 use tokio::time::timeout;
 
+use super::inputs;
 use crate::config::NodeConfig;
 use crate::core::Core;
 use crate::doctor::{self, Inputs, peer_clocks};
@@ -73,27 +74,22 @@ pub(super) async fn run(
     processes.retain(|_| is_on(AlertRule::KernelLimit));
 
     let (dir, cluster_id) = (worker.data_dir.clone(), worker.cluster_id);
+    let catalog = worker.catalog.get().copied().filter(|_| is_on(AlertRule::CannotRestart));
+    let (whole, ids) = (view.clone(), Vec::from_iter(tasks.iter().map(|(_, task)| task.id)));
     let read = move || {
         let offered = NodeConfig::load(&dir).map(|it| it.offers.devices).unwrap_or_default();
         let files = processes.into_iter().filter_map(|(user, pid)| Some((user, open_files(pid)?)));
+        let mut obstacles = missing_devices(&offered, reserved);
+        obstacles.extend(catalog.into_iter().flat_map(|it| inputs::missing(it, &whole, &ids)));
         MachineFacts {
             open_files: files.collect(),
             kubeconfig: IssuedKubeconfig::read(&dir, cluster_id)
                 .and_then(|it| it.issued_at.zip(it.expires_at)),
-            obstacles: missing_devices(&offered, reserved),
+            obstacles,
             ..MachineFacts::default()
         }
     };
     let mut facts = worker.work.run(read).await;
-
-    if let Some(&catalog) = worker.catalog.get().filter(|_| is_on(AlertRule::CannotRestart)) {
-        facts.obstacles.extend(tasks.iter().filter(|it| it.1.takes_work()).filter_map(
-            |(service, task)| {
-                let gone = Obstacle::MissingPath(super::inputs::missing(catalog, view, task)?);
-                Some((service.spec.namespace.clone(), service.spec.name.to_string(), gone))
-            },
-        ));
-    }
 
     let leads = worker.leadership.borrow().is_some();
     if is_on(AlertRule::Doctor) {

@@ -25,7 +25,7 @@ use swarm_model::rollout::RolloutSpec;
 use swarm_model::runtime::NetworkReference;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::share::Share;
-use swarm_model::task::{ExitStatus, Task, TaskStatus};
+use swarm_model::task::{ExitStatus, Restarts, Task, TaskStatus};
 use swarm_model::task_state::ObservedState;
 
 use crate::NOTHING;
@@ -70,56 +70,56 @@ fn a_pod_whose_container_cannot_start_is_down_within_its_start_timeout() {
     }
 }
 
-/// Lets the container of a pod end with `exit` for the `number`th time, and then be in `state`.
-fn end_container(site: &mut Site, number: u32, exit: ExitStatus, state: ContainerPhase) {
-    let (now, runs) = (site.now(), matches!(state, ContainerPhase::Running(_)));
-    let end =
-        ContainerEnd { exit: Some(exit), started_at: now, ended_at: now, message: String::new() };
-    let (restarts, new) =
-        (number - u32::from(!runs), ContainerStatus::new("a".into(), ContainerRole::Main));
-    let container =
-        ContainerStatus { state, last: Some(end), restarts, streak: restarts, ready: runs, ..new };
-    change(site, |it| it.containers = vec![container]);
+/// A site whose pod waits after the `number`th end of its container. Its init container has failed long ago.
+fn with_crashed_pod(number: u32, exit: ExitStatus) -> Site {
+    let mut site = Site::new(1);
+    site.create(service("web", 1, "good"));
+    site.run(30);
+    let now = site.now();
+    let end = |exit, ended_at| ContainerEnd {
+        exit: Some(exit),
+        started_at: ended_at,
+        ended_at,
+        message: String::new(),
+    };
+    let success = ExitStatus { code: Some(0), ..ExitStatus::default() };
+    let init = ContainerStatus {
+        state: ContainerPhase::Ended(end(success, Default::default())),
+        last: Some(end(FAILURE, Default::default())),
+        streak: 9,
+        ready: true,
+        ..ContainerStatus::new("init".into(), ContainerRole::Init)
+    };
+    let main = ContainerStatus {
+        state: ContainerPhase::Waiting(WaitReason::BackOff),
+        last: Some(end(exit, now)),
+        restarts: number - 1,
+        streak: number - 1,
+        ..ContainerStatus::new("main".into(), ContainerRole::Main)
+    };
+    let restarts =
+        Restarts { count: number, last_exit: Some(exit), ended_at: now, ..Restarts::default() };
+    let health = Health { status: HealthState::None, ready: false, message: "waits".into() };
+    change(&mut site, |it| {
+        (it.containers, it.restarts) = (vec![init, main], Some(restarts));
+        (it.health, it.error) = (Some(health), "exit code 3 in container main".into());
+    });
+    site
 }
 
+const FAILURE: ExitStatus = ExitStatus { code: Some(3), signal: None, oom_killed: false };
+
 #[test]
-fn a_new_pod_whose_container_keeps_exiting_is_down_unless_its_node_has_rebooted() {
-    let failure = ExitStatus { code: Some(3), ..ExitStatus::default() };
+fn a_young_pod_in_a_crash_loop_is_told_by_a_leader_that_has_seen_none_of_its_ends() {
     for (number, exit, expect) in [
-        (2, failure, &["service-down web"][..]),
-        (1, failure, &NOTHING),
+        (1, FAILURE, &NOTHING[..]),
+        (2, FAILURE, &["service-down web"]),
+        (7, FAILURE, &["restarts web"]),
         (2, ExitStatus::default(), &NOTHING),
     ] {
-        let mut site = Site::new(1);
-        site.start = u64::MAX;
-        site.create(service("web", 1, "good"));
-        site.run(30);
-        end_container(&mut site, number, exit, ContainerPhase::Waiting(WaitReason::BackOff));
+        let mut site = with_crashed_pod(number, exit);
         site.run(110);
-        assert_eq!(site.told(), expect);
-        let causes = || site.problems.iter().map(|it| &it.cause);
-        assert!(causes().all(|it| it.ends_with("exit code 3")), "{:?}", site.problems);
-    }
-}
-
-#[test]
-fn the_restarts_within_a_ready_pod_count_like_those_of_a_task() {
-    let failure = ExitStatus { code: Some(3), ..ExitStatus::default() };
-    let killed = ExitStatus { oom_killed: true, ..failure };
-    for (times, exit, expect) in [
-        (1, failure, &NOTHING[..]),
-        (7, failure, &["restarts web"]),
-        (1, killed, &["out-of-memory web"]),
-    ] {
-        let mut site = Site::new(1);
-        site.create(service("web", 1, "good"));
-        site.run(30);
-        for number in 1..=times {
-            let state = ContainerPhase::Running(site.now());
-            end_container(&mut site, number, exit, state);
-            site.run(60);
-        }
-        assert_eq!(site.told(), expect);
+        assert_eq!(site.told(), expect, "{number}");
     }
 }
 

@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::message::{Question, Transport, code, question};
+use super::message::{Question, Transport, question};
 use super::upstream::{self, Upstream};
 
 /// How long probes must have failed, without one answer.
@@ -16,7 +16,6 @@ const KEPT: Duration = Duration::from_secs(1800);
 /// The least time between two probes.
 const PAUSE: Duration = Duration::from_secs(10);
 const TYPE_SERVERS: u16 = 2;
-const SERVER_FAILURE: u8 = 2;
 
 /// What is known about the host's servers.
 #[derive(Debug, Default)]
@@ -26,17 +25,13 @@ pub(crate) struct Outage {
     probed: Option<Instant>,
 }
 
-/// Whether a server has worked. A refusal is its policy, as on a site without a way out.
-pub(super) fn is_answer(response: Option<&[u8]>) -> bool {
-    response.is_some_and(|it| code(it) != SERVER_FAILURE)
-}
-
-/// Whether one of the `servers` answers a question that needs no foreign domain.
+/// Whether one of the `servers` answers a question that needs no foreign domain. An error is an answer too: a
+/// site may have no way out on purpose.
 pub(super) fn probe(servers: &[SocketAddr], until: Instant) -> bool {
     let message = question("", TYPE_SERVERS, None);
     let question = Question::read(&message, Transport::Udp).expect("the question is valid");
     let servers = Vec::from_iter(servers.iter().map(|&address| Upstream { address, from: None }));
-    is_answer(upstream::ask(&servers, &question, &message, Transport::Udp, until).as_deref())
+    upstream::ask(&servers, &question, &message, Transport::Udp, until).is_some()
 }
 
 impl Outage {
@@ -107,8 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_fails_if_the_server_cannot_reach_its_own_servers() {
-        for (code, expect) in [(0, true), (5, true), (SERVER_FAILURE, false)] {
+    fn a_probe_asks_for_the_root_zone_and_fails_only_without_an_answer() {
+        for code in [0, 2, 5] {
             let server = UdpSocket::bind("127.0.0.1:0").unwrap();
             let address = server.local_addr().unwrap();
             let answering = std::thread::spawn(move || {
@@ -118,8 +113,10 @@ mod tests {
                 (message[2], message[3]) = (0x81, code);
                 server.send_to(&message[..length], client).unwrap();
             });
-            assert_eq!(probe(&[address], now() + Duration::from_secs(30)), expect, "{code}");
+            assert!(probe(&[address], now() + Duration::from_secs(30)), "{code}");
             answering.join().unwrap();
         }
+        let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+        assert!(!probe(&[silent.local_addr().unwrap()], now() + Duration::from_millis(50)));
     }
 }

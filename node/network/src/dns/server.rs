@@ -253,7 +253,7 @@ impl Server {
         };
         let unchanged = || {
             let answer = upstream::ask(&servers, question, message, transport, until);
-            if self.shared.outage().suspects(outage::is_answer(answer.as_deref()), now()) {
+            if self.shared.outage().suspects(answer.is_some(), now()) {
                 self.start_probe(servers.iter().map(|it| it.address).collect());
             }
             answer

@@ -268,12 +268,15 @@ impl<'a> Hooks<'a> {
             if self.is_stored(hook).is_some() {
                 self.change(hook, Removal::Named).await?;
             }
-            let removal = async {
-                while api.backend.view().services_owned_by(Some(key)).next().is_some() {
-                    sleep(PAUSE).await;
-                }
-            };
-            parked(removal).await?;
+            let remains = || api.backend.view().services_owned_by(Some(key)).next().is_some();
+            if remains() {
+                let removal = async {
+                    while remains() {
+                        sleep(PAUSE).await;
+                    }
+                };
+                parked(removal).await?;
+            }
             self.progress.has_begun = true;
             self.save().await?;
         }

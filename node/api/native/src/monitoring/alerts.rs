@@ -66,7 +66,7 @@ pub(super) async fn commit(api: &Api, write: &Write, id: &str, edit: AlertEdit) 
     let selected = api.backend.selection().namespace().filter(|_| api.backend.rights().is_admin());
     if let Some(tenant) = selected.filter(|it| is_for_all && api.backend.view().is_tenant(it)) {
         return Err(ApiError::invalid(format!(
-            "this would apply to all namespaces, not only to {tenant}: name a service, or select no tenant"
+            "this would apply to all namespaces, not only to {tenant}: select no tenant if you mean that"
         )));
     }
     let applied = api.propose(write, Op::Alerts(Box::new(edit))).await?;
