@@ -20,7 +20,9 @@ pub(super) fn cut_in_turn(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let world = run.cluster.world.clone();
         Residents::create(world.clone(), run.cluster.seed()).await?;
         until_exact(run, 20).await?;
-        for number in run.cluster.numbers() {
+        // Each machine may lead when its turn comes. The last one is then cut off again, as a follower.
+        let all = run.cluster.numbers();
+        for &number in all.iter().chain(all.last()) {
             let mut others = run.cluster.numbers();
             others.retain(|other| *other != number);
             run.cluster.partition(&[number], &others)?;
