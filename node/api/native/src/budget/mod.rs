@@ -6,6 +6,7 @@
 
 mod bodies;
 mod limit;
+mod pace;
 mod request;
 mod responses;
 mod sessions;

@@ -18,6 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
+use super::pace::Paced;
 use super::request::{Budget, FREE_BYTES, PATIENCE, RECHECK};
 use super::shares::Share;
 
@@ -39,15 +40,16 @@ impl Budget {
         if is_read && let Err(error) = self.check_unsent() {
             return error.into_response();
         }
-        response.map(|body| match size {
-            Some(_) => Body::new(Document { body, share }),
+        let counted = response.map(|body| match size {
+            Some(_) => Body::new(Document { body, share: share.clone() }),
             None => {
                 let (rest, turn) = (body.into_data_stream(), Arc::new(Semaphore::new(1)));
                 let next = move |pieces: Pieces| self.clone().run(pieces.next().boxed());
-                let pieces = Pieces { rest, share, turn, congested_since: None };
+                let pieces = Pieces { rest, share: share.clone(), turn, congested_since: None };
                 Body::from_stream(stream::unfold(pieces, next))
             }
-        })
+        });
+        counted.map(|body| Paced::body(body, share))
     }
 }
 

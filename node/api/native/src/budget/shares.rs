@@ -98,6 +98,7 @@ impl Shares {
             granted: AtomicUsize::new(0),
             unsent: [Arc::default(), self.unsent.clone()],
             due: Mutex::new(now),
+            sent_by: Mutex::new(now),
         });
         parties.insert(party, share.clone());
         share
@@ -120,6 +121,8 @@ pub(super) struct Share {
     pub(super) unsent: [Arc<AtomicUsize>; 2],
     /// When its debt ends.
     due: Mutex<Instant>,
+    /// When the last turn for sending ends.
+    sent_by: Mutex<Instant>,
 }
 
 impl Share {
@@ -131,6 +134,14 @@ impl Share {
     pub(super) fn charge(&self, cost: Duration) {
         let (mut due, now) = (lock(&self.due), Instant::now());
         *due = (now.max(*due) + cost).min(now + DEBT_MAX);
+    }
+
+    /// Books a turn of this `length` for sending, and returns its start.
+    pub(super) fn send_turn(&self, length: Duration) -> Instant {
+        let mut end = lock(&self.sent_by);
+        let start = Instant::now().max(*end);
+        *end = start + length;
+        start
     }
 
     /// Whether the party gets no further large response until its clients have read some.

@@ -340,6 +340,31 @@ async fn a_stream_beside_unread_ones_gets_small_pieces_late_and_breaks_at_a_larg
     assert!(timeout(Duration::from_secs(1), read.collect()).await.unwrap().is_err());
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_documents_and_streams_of_a_party_share_a_pace_that_delays_no_other() {
+    let [root, editor, other] = tenants().await;
+    put_map(&root, "a", 1_000_000).await;
+    let mut map = config_map("a");
+    map["data"]["key"] = "x".repeat(100_000).into();
+    root.ok(&format!("POST {}", MAPS.replace("shop", "blog")), &map).await;
+    let time = async |user: &User, path: &str, count: usize| {
+        let began = Instant::now();
+        join_all((0..count).map(|_| user.get(path))).await;
+        began.elapsed().as_millis()
+    };
+
+    let document = format!("{MAPS}/a");
+    let others = document.replace("shop", "blog");
+    let (documents, lists, others, roots) = tokio::join!(
+        time(&editor, &document, 10),
+        time(&editor, MAPS, 10),
+        time(&other, &others, 1),
+        time(&root, &document, 10),
+    );
+    assert!([documents, lists].iter().all(|it| (150..250).contains(it)), "{documents}, {lists}");
+    assert_eq!([others, roots], [0, 0]);
+}
+
 #[tokio::test]
 async fn a_watch_takes_a_large_collection_or_revision_in_batches() {
     let [_, editor, _] = tenants().await;
@@ -389,7 +414,9 @@ async fn a_deploy_that_waits_for_its_hook_holds_no_memory_of_the_pools() {
     let map = config_map("a").to_string();
     let waiting = heavy_file(&format!("{map}\n---\n{hook}"));
     let others = async {
+        let began = Instant::now();
         while editor.get("/v1/services").await == json!([]) {
+            assert!(began.elapsed() < crate::DEADLINE, "the hook has not started");
             sleep(Duration::from_millis(20)).await;
         }
         other.ok("POST /v1/manifests?dry-run=true", &heavy_file(&map)).await;
