@@ -94,3 +94,12 @@ fn lagging_replica_does_not_reject_a_task_beside_its_folder() {
     assert!(held, "{text}");
     assert!(counted(&text, "load: residents updated") > 0, "{text}");
 }
+
+/// In these seeds, the campaigns of the surviving manager and the witness cross, and jitter alone parts them late.
+#[test]
+fn split_vote_is_not_repeated_for_seconds() {
+    for seed in ["930137", "931132"] {
+        let (held, text) = fuzz(&["--scenario", "witness", "--seed", seed]);
+        assert!(held, "{text}");
+    }
+}

@@ -29,6 +29,8 @@ use crate::types::Id;
 const LEASE_SLACK: Duration = Duration::from_millis(10);
 /// After this many failed campaigns in a row, the wait between campaigns stops growing.
 const MAX_DOUBLINGS: u32 = 6;
+/// The `stagger` delays between the retries of two voters after a split vote. Jitter can undo one of them.
+const TURN: u32 = 2;
 
 /// Drives one node's part in elections.
 pub(crate) struct Pacemaker {
@@ -161,9 +163,12 @@ impl Pacemaker {
                 tracing::debug!(failures, "no heartbeat from the leader: starting an election");
                 let mut pre_vote = true;
                 plant(Mistake::NoPreVote, &mut pre_vote, false);
+                // A candidate has passed a pre-vote, so it has probably lost to a crossing campaign.
+                let was_split = self.roles.borrow_watched().state == ServerState::Candidate;
                 self.lease.release().await.ok()?;
                 self.raft.trigger().elect(pre_vote).await.ok()?;
-                Some(Instant::now() + self.retry(failures))
+                let turn = if was_split { rank * TURN } else { 0 };
+                Some(Instant::now() + self.retry(failures) + self.tuner.timing().stagger() * turn)
             }
         }
     }
