@@ -87,7 +87,8 @@ pub(crate) fn of_plan(
     let last = good_at
         .map_or("there is none yet".to_owned(), |it| format!("the last good one is of {it}"));
     let cause = error.unwrap_or(&last);
-    let step = match cause.contains(crate::data::DUMP_FAILED) {
+    let is_dump = cause.contains(crate::data::DUMP_FAILED);
+    let step = match is_dump {
         true => {
             "Try the command of --backup-pre in the task with `swarm exec`. Correct it or what it needs, then \
              back up again."
@@ -107,8 +108,7 @@ pub(crate) fn of_plan(
     };
     // An error names the target, which tenants must not learn.
     let (cause, step) = match view.is_tenant(namespace) {
-        true if step == CHECK_TARGET => (&*last, ASK_ADMINISTRATOR),
-        true => (&*last, step),
+        true => (&*last, if is_dump { step } else { ASK_ADMINISTRATOR }),
         false => (cause, step),
     };
     let summary = format!("The backup of {kind} {name} {state}");

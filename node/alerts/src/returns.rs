@@ -2,10 +2,9 @@
 //! never down for long enough.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use swarm_control::node_names::NodeNames;
-use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, HOUR};
+use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget};
 use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::node::{Availability, Reachability};
 use swarm_model::units::Timestamp;
@@ -14,11 +13,10 @@ use swarm_model::view::View;
 use crate::advice::Verb;
 use crate::policy::Policy;
 use crate::problem;
+use crate::starts::{forget_old, has_recent};
 
 /// This many returns within an hour are a problem.
 const FREQUENT: usize = 5;
-/// A link has recovered when it has held for this time.
-const RECOVERY: Duration = Duration::from_secs(900);
 
 /// The nodes that are down, and the last returns of each node.
 #[derive(Debug, Default)]
@@ -41,8 +39,7 @@ impl Returns {
             }
         }
         self.times.retain(|_, times| {
-            times.retain(|it| *it <= now && now.since(*it) < HOUR);
-            times.drain(..times.len().saturating_sub(FREQUENT));
+            forget_old(times, now);
             !times.is_empty()
         });
     }
@@ -51,9 +48,8 @@ impl Returns {
     pub(crate) fn add_problems(&self, view: &View, now: Timestamp, all: &mut Vec<AlertProblem>) {
         let is_on = Policy(&view.alerts).rule(AlertRule::NodeDown, None).enabled;
         for (id, times) in self.times.iter().filter(|it| is_on && it.1.len() >= FREQUENT) {
-            let is_recent = times.last().is_some_and(|it| now.since(*it) < RECOVERY);
             let node = view.nodes.get(id).filter(|it| it.spec.availability != Availability::Drain);
-            let Some(node) = node.filter(|_| is_recent) else { continue };
+            let Some(node) = node.filter(|_| has_recent(times, now)) else { continue };
 
             let texts: [&str; _] = [
                 &format!("Node {} keeps losing its connection", NodeNames::of(view).get(*id)),

@@ -17,7 +17,7 @@ use crate::problem;
 use crate::returns::Returns;
 use crate::slot::last_exit;
 
-/// A daemon has recovered when it has run for this time.
+/// A daemon or a link has recovered when it has lasted for this time.
 const RECOVERY: Duration = Duration::from_secs(900);
 /// The highest threshold of a rule.
 const KEPT_MAX: usize = 100;
@@ -30,9 +30,15 @@ pub struct Starts {
     returns: Returns,
 }
 
-fn forget_old(times: &mut Vec<Timestamp>, now: Timestamp) {
+/// Keeps the `times` of the last hour.
+pub(crate) fn forget_old(times: &mut Vec<Timestamp>, now: Timestamp) {
     times.retain(|it| *it <= now && now.since(*it) < HOUR);
     times.drain(..times.len().saturating_sub(KEPT_MAX));
+}
+
+/// Whether the last of `times` is too recent for a recovery.
+pub(crate) fn has_recent(times: &[Timestamp], now: Timestamp) -> bool {
+    times.last().is_some_and(|it| now.since(*it) < RECOVERY)
 }
 
 impl Starts {
@@ -89,8 +95,7 @@ impl Starts {
         let found = changed.filter(|_| settings.enabled).filter_map(|node| {
             let target = AlertTarget::Node(node.id);
             let times = self.boots.get(&node.id).map_or(&[][..], |(_, times)| times);
-            let is_frequent = times.len() >= settings.threshold as usize
-                && times.last().is_some_and(|it| is_recent(*it));
+            let is_frequent = times.len() >= settings.threshold as usize && has_recent(times, now);
             // Other nodes may have missed the starts, so an alert that fires goes on without the count.
             let alert = view.alerts.open.get(&(target, AlertRule::ServiceDown));
             if !is_frequent && alert.is_none_or(|it| it.ended_at.is_some()) {

@@ -16,6 +16,7 @@ use swarm_model::labels::Labelled as _;
 use swarm_model::meta::Version;
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Reachability;
+use swarm_model::object::Object;
 use swarm_model::pod::ContainerRole;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::probe::{Health, HealthState};
@@ -27,6 +28,8 @@ use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::share::Share;
 use swarm_model::task::{ExitStatus, Restarts, Task, TaskStatus};
 use swarm_model::task_state::ObservedState;
+use swarm_model::tenant::{NamespaceEdit, NamespaceSpec};
+use swarm_model::volume::VolumeSpec;
 
 use crate::NOTHING;
 use crate::promises::{check, report};
@@ -345,11 +348,23 @@ fn a_global_job_that_waits_for_the_end_of_an_upgrade_needs_no_further_node() {
 }
 
 #[test]
-fn a_failed_dump_is_not_blamed_on_the_target() {
-    for (error, expect) in
-        [(swarm_alerts::data::DUMP_FAILED, "Try the command"), ("it is full", "Check the target")]
-    {
+fn a_failed_dump_is_not_blamed_on_the_target_and_tenants_learn_no_error() {
+    let (mut site, shop) = (Site::new(1), "shop".parse::<Namespace>().expect("is valid"));
+    let tenant = NamespaceEdit::Create(NamespaceSpec { name: shop.clone(), ..Default::default() });
+    site.apply(Op::EditAll { edits: vec![Edit::Namespace(tenant.into())] });
+    for (error, is_tenant, expect) in [
+        (swarm_alerts::data::DUMP_FAILED, false, "Try the command"),
+        (swarm_alerts::data::DUMP_FAILED, true, "Try the command"),
+        ("it is full", false, "Check the target"),
+        ("it is full", true, "An administrator sees"),
+    ] {
         let mut view = sample::view(&[(1, 1)]);
+        if is_tenant {
+            let mut spec = VolumeSpec::new("data".parse().expect("is valid"), Default::default());
+            (spec.namespace, view.namespaces) = (shop.clone(), site.view().namespaces.clone());
+            let meta = view.objects[&sample::VOLUME].meta;
+            view.put_object(Object { id: sample::VOLUME, meta, spec: spec.into() });
+        }
         let mut plan = swarm_model::backup::BackupPlan::clone(&view.backups[&sample::VOLUME]);
         plan.reports.values_mut().for_each(|it| it.error = error.to_owned());
         view.backups.insert(sample::VOLUME, plan.into());
@@ -359,6 +374,7 @@ fn a_failed_dump_is_not_blamed_on_the_target() {
             sample::minute(11),
         );
         assert!(all.iter().any(|it| it.next_step.starts_with(expect)), "{all:?}");
+        assert_eq!(all.iter().any(|it| it.cause.contains(error)), !is_tenant, "{all:?}");
     }
 }
 
