@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::id::ObjectId;
 use crate::inputs::{InputsSpec, SourceSpec};
 use crate::kind::Kind;
+use crate::namespace::Namespace;
 use crate::object::Object;
 use crate::task::Task;
 use crate::task_template::TaskTemplate;
@@ -35,17 +36,22 @@ impl TaskTemplate {
 }
 
 impl View {
+    /// The objects that hold the keys of the sources of `template`, which is in the namespace `home`.
+    pub fn input_objects(&self, template: &TaskTemplate, home: &Namespace) -> Vec<&Object> {
+        let mut all = Vec::new();
+        for source in template.inputs().into_iter().flat_map(|it| it.sources()) {
+            all.extend(self.objects_owned_by(&source.key(home)).map(|it| it.id));
+        }
+        all.iter().filter_map(|id| self.objects.get(id)).map(|it| &**it).collect()
+    }
+
     /// The secrets that belong to the sources of a task.
     pub fn input_secrets(&self, task: &Task) -> Vec<&Object> {
-        let Some(inputs) = task.template.inputs() else { return Vec::new() };
         let Some(home) = self.services.get(&task.service).map(|it| &it.spec.namespace) else {
             return Vec::new();
         };
-        let mut ids = Vec::new();
-        for source in inputs.sources() {
-            ids.extend(self.objects_owned_by(&source.key(home)).map(|it| it.id));
-        }
-        let objects = ids.iter().filter_map(|id| self.objects.get(id)).map(|it| &**it);
-        objects.filter(|it| it.spec.kind() == Kind::Secret && it.spec.namespace() == home).collect()
+        let mut all = self.input_objects(&task.template, home);
+        all.retain(|it| it.spec.kind() == Kind::Secret && it.spec.namespace() == home);
+        all
     }
 }

@@ -11,11 +11,7 @@ use crate::errors::ApiError;
 
 /// The secrets that hold the keys of all sources of `service`.
 pub(crate) fn read_by(view: &View, service: &Service) -> Vec<ObjectId> {
-    let mut all = Vec::new();
-    for source in service.template.inputs().into_iter().flat_map(|it| it.sources()) {
-        all.extend(view.objects_owned_by(&source.key(&service.spec.namespace)).map(|it| it.id));
-    }
-    all
+    view.input_objects(&service.template, &service.spec.namespace).iter().map(|it| it.id).collect()
 }
 
 /// Refuses the removal of an object that pods read.
