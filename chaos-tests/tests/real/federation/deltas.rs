@@ -124,7 +124,13 @@ async fn fifty_releases_of_50_mb_fit_on_900_mb_and_a_rollback_needs_no_link() ->
     prepare(&lab, 36_000_000).await?;
     for version in 1..=50 {
         import(&lab, version, "cat").await?;
-        lab.hub.run(&format!("V={version} {DEPLOY}; swarm image prune --all")).await?;
+        let done = lab.hub.run(&format!("V={version} {DEPLOY}; swarm image prune --all")).await;
+        if let Err(error) = done {
+            let status = lab.hub.output("swarm fleet status pos").await?.stdout;
+            let own = site.output("swarm hub status; swarm service ps pos_app").await?.stdout;
+            let logs = [&lab.hub, &site].map(|it| it.cluster.nodes()[0].log_end()).join("\n");
+            return Err(error.context(format!("{status}{own}{logs}")));
+        }
     }
 
     import(&lab, 51, "cat").await?;

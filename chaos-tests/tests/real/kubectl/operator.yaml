@@ -4,7 +4,7 @@ kind: ConfigMap
 metadata: {name: keeper}
 data:
   keeper.py: |
-    import kopf, lightkube.codecs
+    import kopf, lightkube.codecs, socket
 
     @kopf.on.login()
     def login(**rest):
@@ -25,7 +25,9 @@ data:
 
     @kopf.on.delete("mice")
     def leave(name, **_):
-        print(name, "has left", flush=True)
+        # A log would not do: kopf may restart when its kind is gone.
+        note = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-left"}, "data": {"pod": socket.gethostname()}}
+        lightkube.Client().apply(lightkube.codecs.from_dict(note), field_manager="keeper")
 ---
 apiVersion: v1
 kind: ServiceAccount

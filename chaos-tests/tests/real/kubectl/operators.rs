@@ -35,7 +35,8 @@ fn an_operator_keeps_finalizers_status_and_owned_objects() -> Result<()> {
         node.run("kubectl delete crd mice.zoo.test --wait=false")?;
         node.keeps(MOUSE, "/metadata/deletionGracePeriodSeconds", "0")?;
         node.run("kubectl scale deployment keeper --replicas 1")?;
-        node.soon_says("kubectl logs deployment/keeper", "a has left")?;
+        let noted = "kubectl get configmap a-left -o jsonpath={.data.pod}";
+        node.soon_says(&format!("kubectl get pods -o name | grep -x pod/$({noted})"), "keeper")?;
         node.soon_says(
             "kubectl get crd/mice.zoo.test configmap/a --ignore-not-found | wc -l",
             "^0$",
