@@ -74,6 +74,7 @@ impl Pacemaker {
         let mut failures = 0;
         let mut was = Duty::Rest;
         let mut wake = Instant::now();
+        let mut candidacy = None;
         let contact = self.contact.clone();
         let mut news = std::pin::pin!(contact.changed());
         loop {
@@ -89,6 +90,18 @@ impl Pacemaker {
                 was = duty;
                 failures = 0;
                 wake = self.first_wake(duty);
+            }
+            // After its pre-vote, a campaign most likely fails by a split vote. Its retry keeps the order.
+            let vote = {
+                let server = server.borrow_watched();
+                (server.state == ServerState::Candidate).then_some(server.vote)
+            };
+            if let Duty::Watch { rank } = duty
+                && vote.is_some()
+                && vote != candidacy
+            {
+                candidacy = vote;
+                wake += self.tuner.timing().stagger() * (TURN * rank);
             }
             tokio::select! {
                 biased;
@@ -163,12 +176,9 @@ impl Pacemaker {
                 tracing::debug!(failures, "no heartbeat from the leader: starting an election");
                 let mut pre_vote = true;
                 plant(Mistake::NoPreVote, &mut pre_vote, false);
-                // A candidate has passed a pre-vote, so it has probably lost to a crossing campaign.
-                let was_split = self.roles.borrow_watched().state == ServerState::Candidate;
                 self.lease.release().await.ok()?;
                 self.raft.trigger().elect(pre_vote).await.ok()?;
-                let turn = if was_split { rank * TURN } else { 0 };
-                Some(Instant::now() + self.retry(failures) + self.tuner.timing().stagger() * turn)
+                Some(Instant::now() + self.retry(failures))
             }
         }
     }
