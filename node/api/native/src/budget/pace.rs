@@ -34,6 +34,19 @@ impl Paced {
     pub(super) fn body(body: Body, share: Arc<Share>) -> Body {
         Body::new(Self { body, share, rest: Bytes::new(), turn: None })
     }
+
+    fn slice_time(&self) -> Duration {
+        BYTE_COST * u32::try_from(self.rest.len().min(SLICE_BYTES)).expect("a slice is small")
+    }
+}
+
+impl Drop for Paced {
+    /// Clients that leave at once would book turns faster than they pass.
+    fn drop(&mut self) {
+        if self.turn.is_some() {
+            self.share.cancel_send_turn(self.slice_time());
+        }
+    }
 }
 
 impl hyper::body::Body for Paced {
@@ -52,9 +65,8 @@ impl hyper::body::Body for Paced {
             }
         }
 
-        let size = self.rest.len().min(SLICE_BYTES);
         if self.turn.is_none() {
-            let start = self.share.send_turn(BYTE_COST * u32::try_from(size).unwrap_or(u32::MAX));
+            let start = self.share.send_turn(self.slice_time());
             let is_early = start > Instant::now() + SLACK;
             self.turn = is_early.then(|| Box::pin(sleep_until(start - SLACK)));
         }
@@ -64,13 +76,35 @@ impl hyper::body::Body for Paced {
         }
 
         // An empty remainder would keep the frame in memory, and counted as unsent.
-        let is_last = size == self.rest.len();
-        let slice = if is_last { std::mem::take(&mut self.rest) } else { self.rest.split_to(size) };
+        let slice = match self.rest.len() {
+            ..=SLICE_BYTES => std::mem::take(&mut self.rest),
+            _ => self.rest.split_to(SLICE_BYTES),
+        };
         Poll::Ready(Some(Ok(Frame::data(slice))))
     }
 
     fn size_hint(&self) -> SizeHint {
         let size = self.body.size_hint().exact();
         size.map_or_else(SizeHint::new, |it| SizeHint::with_exact(it + self.rest.len() as u64))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use http_body_util::BodyExt as _;
+
+    use super::super::shares::Shares;
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_that_are_abandoned_in_the_queue_delay_no_later_one() {
+        let share = Shares::default().of(Some("a".to_owned()));
+        let response = || Paced::body(Body::from(vec![0; SLICE_BYTES]), share.clone());
+        let sent = (0..1000).filter_map(|_| response().frame().now_or_never()).count();
+        assert_eq!(sent, 4);
+        let began = Instant::now();
+        assert_eq!(response().collect().await.unwrap().to_bytes().len(), SLICE_BYTES);
+        assert!(began.elapsed() <= SLACK, "{:?}", began.elapsed());
     }
 }

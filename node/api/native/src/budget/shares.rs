@@ -144,6 +144,11 @@ impl Share {
         start
     }
 
+    /// Returns a turn that has not begun.
+    pub(super) fn cancel_send_turn(&self, length: Duration) {
+        *lock(&self.sent_by) -= length;
+    }
+
     /// Whether the party gets no further large response until its clients have read some.
     pub(super) fn is_congested(&self) -> bool {
         self.exceeded_unsent().is_some()
