@@ -412,6 +412,7 @@ impl World {
             change if uses_freed_room(&before, &view, &plan, change) => true,
             change if leaves_for_a_port(&view, &plan, change) => true,
             change if yields_to_a_delayed_task(&view, &plan, change) => true,
+            change if loses_a_coming_port(&view, &plan, change) => true,
             change if leaves_at_last(&view, &plan, change) => true,
             change if has_anothers_permit(&view, &plan, change) => true,
             change if retries_after_a_move(&view, &plan, change) => true,
@@ -561,6 +562,26 @@ fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
         _other => false,
     });
     follows && node.is_some_and(|node| node.spec.availability == Availability::Drain)
+}
+
+/// Whether `change` gives a staged task its predecessor's room. The task has waited for the port of a task that
+/// `plan` stops, but `plan` has then put a task of the old template on that node, which may listen on that port.
+fn loses_a_coming_port(view: &View, plan: &Plan, change: &Change) -> bool {
+    let Change::Assign { task, replaces: Some(_), .. } = change else { return false };
+    let task = &view.tasks[task];
+    let is_left = |node| {
+        let stops =
+            |it: &Change| matches!(it, Change::Yield { task, .. } if view.tasks[task].node == node);
+        plan.changes.iter().any(stops)
+    };
+    plan.changes.iter().any(|change| match change {
+        Change::CreateTask(new) => {
+            let is_old =
+                new.service == task.service && new.template_version != task.template_version;
+            is_old && !task.template.ports.is_empty() && is_left(new.node)
+        }
+        _other => false,
+    })
 }
 
 /// Whether `change` makes room for a delayed restart that `plan` has created without a node.
