@@ -52,6 +52,20 @@ fn services_show_addresses_that_work(node: &Node) -> Result<()> {
 }
 
 #[test(needs(SITE, KUBECTL))]
+fn the_status_has_a_workload_that_runs_but_has_lost_its_readiness() -> Result<()> {
+    with_node(|node| {
+        let check = "exec: {command: [sh, -c, '! test -e /off']}";
+        let container = format!("{IDLE}, readinessProbe: {{{check}, periodSeconds: 1}}");
+        node.apply(&workload("Deployment", "shy", &container, ""), "created")?;
+        node.rolled_out("deploy/shy")?;
+        node.patch("deploy shy", r#"{"spec": {"progressDeadlineSeconds": 3}}"#)?;
+        node.run("kubectl exec deploy/shy -- sh -c ': >/off'")?;
+        let short = "swarm status --format '{{json .ServicesShort}}' || true";
+        node.soon_says(short, r#"shy.*"Running":1|"Running":1.*shy"#)
+    })
+}
+
+#[test(needs(SITE, KUBECTL))]
 fn warnings_say_why_a_workload_does_not_run() -> Result<()> {
     with_node(|node| {
         let idle = |name, more| workload("Deployment", name, &format!("{IDLE}, {more}"), "");
