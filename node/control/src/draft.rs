@@ -76,6 +76,13 @@ impl Draft {
         self.ending.insert(task.id);
     }
 
+    /// Undoes [`Self::expect_end`], unless this plan has changed `task` since.
+    pub(crate) fn expect_no_end(&mut self, task: &Task) {
+        if !self.has_touched(task) {
+            self.ending.remove(&task.id);
+        }
+    }
+
     /// Stops `task`. A task that never had a node is removed instead, so that it does not appear in the history.
     pub(crate) fn stop(&mut self, task: &Task) {
         match task.node {

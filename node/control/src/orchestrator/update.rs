@@ -217,12 +217,16 @@ fn retries_until(
 /// Completes the update. After that, no new task gets the previous version.
 fn complete(round: &mut Round<'_, '_>, slots: &mut [PlannedSlot<'_, '_>], reason: String) {
     round.draft.step_update(round.service, UpdateStep::Complete { reason });
-    for PlannedSlot { plan, .. } in slots.iter_mut() {
-        if let Some(turn) = plan.turn.take() {
-            **plan = *turn;
-        }
-    }
+    slots.iter_mut().for_each(|slot| take_turn(round, slot.plan));
     allow(round.service, slots, PARALLELISM);
+}
+
+/// Replaces `plan` by the plan of the slot's turn, which may stop other tasks.
+fn take_turn(round: &mut Round<'_, '_>, plan: &mut SlotPlan<'_>) {
+    let Some(turn) = plan.turn.take() else { return };
+    plan.stop.iter().for_each(|task| round.draft.expect_no_end(task));
+    turn.stop.iter().for_each(|task| round.draft.expect_end(task));
+    *plan = *turn;
 }
 
 /// The slots of an update, counted by progress.
@@ -407,10 +411,7 @@ fn assign_permits<'a>(
         }
         free -= 1;
         spare = spare.saturating_sub(usize::from(stops.is_none() || is_staged));
-        if let Some(turn) = plan.turn.take() {
-            turn.stop.iter().for_each(|stopped| round.draft.expect_end(stopped));
-            **plan = *turn;
-        }
+        take_turn(round, plan);
         match stops {
             Some(_) if !is_staged => plan.next = Next::Wait,
             Some(_) | None => plan.trial = Trial::First,

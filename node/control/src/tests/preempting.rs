@@ -231,6 +231,28 @@ fn update_of_a_service_lets_its_preempted_tasks_preempt_again() {
     assert_eq!((cluster.running(mid).len(), cluster.running(low).len()), (2, 0));
 }
 
+#[test]
+fn no_task_is_preempted_for_room_that_a_second_update_keeps() {
+    let mut cluster = Cluster::new(1);
+    let db = cluster.create(service("db", 90, 1, 2));
+    cluster.create(service("cache", 90, 1, 2));
+    cluster.settle();
+    let second = cluster.add_node();
+    let batch = cluster.create(service("batch", 10, 1, 2));
+    cluster.settle();
+    cluster.update(db, |spec| spec.task_template.force_update += 1);
+    let web = cluster.create(service("web", 50, 1, 4));
+    cluster.round();
+    while cluster.running_on(db, second) == 0 {
+        assert!(cluster.agents_where(&|task| task.is_active()));
+    }
+    // The first version's task ends now, and the second version's task serves until the third runs.
+    cluster.update(db, |spec| spec.task_template.force_update += 1);
+    let plan = cluster.round();
+    assert_eq!((cluster.active(web)[0].node, cluster.running_on(db, second)), (None, 1));
+    assert!(cluster.active(batch).iter().any(|task| task.node == Some(second)), "{plan:#?}");
+}
+
 /// A random history of a full cluster.
 struct Crowd {
     cluster: Cluster,
