@@ -98,6 +98,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    async fn a_large_frame_leaves_in_slices() {
+        let share = Shares::default().of(Some("a".to_owned()));
+        let mut body = Paced::body(Body::from(vec![0; 2 * SLICE_BYTES + 1]), share);
+        let mut sizes = Vec::new();
+        while let Some(frame) = body.frame().await {
+            sizes.push(frame.unwrap().into_data().unwrap().len());
+        }
+        assert_eq!(sizes, [SLICE_BYTES, SLICE_BYTES, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn responses_that_are_abandoned_in_the_queue_delay_no_later_one() {
         let share = Shares::default().of(Some("a".to_owned()));
         let response = || Paced::body(Body::from(vec![0; SLICE_BYTES]), share.clone());
