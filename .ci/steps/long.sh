@@ -1,7 +1,16 @@
 # shellcheck shell=bash
 # The further steps of `.ci/run full`.
 
-# The same as another user, who has to be able to read the clone. Tests that need root are ignored, and some others run only here.
+# The tests of the README's command that the step `test` leaves out.
+run_slow() {
+    needs
+    tests --workspace --test real --test sim_seeds -- --exact "${SLOW_TESTS[@]}"
+    local passed
+    passed=$(awk '/^test result:/ { sum += $4 } END { print sum }' "$logs/last")
+    ((passed == ${#SLOW_TESTS[@]})) || fail ".ci/slow.txt names ${#SLOW_TESTS[@]} tests, and $passed have passed"
+}
+
+# The README's command as another user, who has to be able to read the clone. Tests that need root are ignored, and some others run only here.
 run_unprivileged() {
     needs
     local runner="setpriv --reuid nobody --regid nogroup --clear-groups env -u CARGO -u SWARM_TESTS HOME=/nonexistent PATH=/usr/local/bin:/usr/bin:/bin"

@@ -29,10 +29,10 @@ run_lint() {
     "$KITS/deny/bin/cargo-deny" --offline --log-level error check licenses bans sources
 }
 
-# The command in the README: unit tests, simulated clusters, real daemons, and the project rules.
+# The command in the README: unit tests, simulated clusters, real daemons, and the project rules. The step `slow` has the rest.
 run_test() {
     needs
-    cargo test --workspace 2>&1 | tee -a "$logs/test"
+    cargo test --workspace -- --exact "${SLOW_TESTS[@]/#/--skip=}" 2>&1 | tee -a "$logs/test"
 }
 
 # Simulates clusters under random faults. Some seeds run twice in different environments, and must have the same result.
