@@ -138,19 +138,23 @@ impl World {
     pub(super) async fn await_ends(&mut self, desk: usize) -> Result<()> {
         let began = Stopwatch::start();
         while self.pager.is_judged {
-            let line = "swarm alert ls --format '{{.State}} {{.Problem.Rule}}'";
+            let line = "swarm alert ls --format '{{.State}} {{.Problem.Rule}}: {{.Problem.Cause}}'";
             let listed = self.ask(desk, line).await?.stdout;
             let (mut open, repeated) = {
                 let heard = self.pager.heard();
                 (heard.open.clone(), heard.repeated.clone())
             };
             open.retain(|_, (rule, _)| {
+                // The rules for backups share one alert, which goes on if its problem changes.
+                let rule = if rule.starts_with("backup-") { "backup-" } else { rule.as_str() };
                 rule == "node-down" || !listed.contains(&format!("firing {rule}"))
             });
             let why = match (repeated.is_empty(), open.is_empty()) {
                 (false, _) => format!("told twice: {repeated:?}"),
                 (true, true) => break,
-                (true, false) if began.elapsed() > PATIENCE => format!("no end was told: {open:?}"),
+                (true, false) if began.elapsed() > PATIENCE => {
+                    format!("no end was told: {open:?}; listed: {listed}")
+                }
                 (true, false) => {
                     self.pass(RETRY).await?;
                     continue;
