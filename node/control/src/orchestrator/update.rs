@@ -87,7 +87,10 @@ pub(super) fn steer<'a>(
             Some(Turns::default())
         }
     };
-    let Some(turns) = turns else { return Steering::Halt };
+    let Some(turns) = turns else {
+        round.facts.view.tasks_of(service.id).for_each(|task| round.draft.expect_no_end(task));
+        return Steering::Halt;
+    };
     retry::assign(round, update, &mut slots, turns);
     handover::synchronise(service, &mut slots);
     let former = round.facts.former.get(&service.id).filter(|_| !turns.over);

@@ -253,6 +253,26 @@ fn no_task_is_preempted_for_room_that_a_second_update_keeps() {
     assert!(cluster.active(batch).iter().any(|task| task.node == Some(second)), "{plan:#?}");
 }
 
+#[test]
+fn no_task_is_preempted_for_room_that_a_rollback_keeps() {
+    let mut cluster = Cluster::new(2);
+    let db = cluster.create(service("db", 90, 2, 2));
+    cluster.settle();
+    let batch = cluster.create(service("batch", 10, 2, 2));
+    cluster.settle();
+    let web = cluster.create(service("web", 50, 1, 4));
+    cluster.round();
+    cluster.update(db, |spec| {
+        spec.mode = service("db", 90, 1, 2).mode;
+        spec.task_template.placement.constraints.extend("node.labels.zone==typo".parse().ok());
+    });
+    let plan = cluster.round();
+    assert!(plan.changes.iter().any(|it| matches!(it, Change::Update { .. })), "{plan:#?}");
+    assert_eq!((cluster.active(web)[0].node, cluster.active(db).len()), (None, 2), "{plan:#?}");
+    assert!(!plan.changes.iter().any(|it| matches!(it, Change::Preempt { .. })), "{plan:#?}");
+    assert_eq!(cluster.running(batch).len(), 2);
+}
+
 /// A random history of a full cluster.
 struct Crowd {
     cluster: Cluster,
