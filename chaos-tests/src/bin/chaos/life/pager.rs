@@ -109,6 +109,21 @@ async fn answer(stream: TcpStream, heard: &Mutex<Heard>) -> Result<()> {
         .await?)
 }
 
+/// Whether `listed` has a firing alert that continues the one that was told. The backups of a volume have one
+/// alert, whose rule may change.
+fn goes_on(rule: &str, summary: &str, listed: &str) -> bool {
+    let mut firing = listed.lines().filter_map(|it| it.strip_prefix("firing ")?.split_once(": "));
+    let backup = |summary: &str| {
+        let subject =
+            summary.strip_suffix(" is overdue").or(summary.strip_suffix(" has a problem"));
+        subject.filter(|it| it.starts_with("The backup of")).map(str::to_owned)
+    };
+    match backup(summary) {
+        Some(told) => firing.any(|it| backup(it.1).as_ref() == Some(&told)),
+        None => rule != "node-down" && firing.any(|it| it.0 == rule),
+    }
+}
+
 impl World {
     /// Waits for the message about the only fault of a site, and checks that no other one has come. Backups and
     /// diverged data are promises of their own.
@@ -138,17 +153,14 @@ impl World {
     pub(super) async fn await_ends(&mut self, desk: usize) -> Result<()> {
         let began = Stopwatch::start();
         while self.pager.is_judged {
-            let line = "swarm alert ls --format '{{.State}} {{.Problem.Rule}}: {{.Problem.Cause}}'";
+            let line =
+                "swarm alert ls --format '{{.State}} {{.Problem.Rule}}: {{.Problem.Summary}}'";
             let listed = self.ask(desk, line).await?.stdout;
             let (mut open, repeated) = {
                 let heard = self.pager.heard();
                 (heard.open.clone(), heard.repeated.clone())
             };
-            open.retain(|_, (rule, _)| {
-                // The rules for backups share one alert, which goes on if its problem changes.
-                let rule = if rule.starts_with("backup-") { "backup-" } else { rule.as_str() };
-                rule == "node-down" || !listed.contains(&format!("firing {rule}"))
-            });
+            open.retain(|_, (rule, summary)| !goes_on(rule, summary, &listed));
             let why = match (repeated.is_empty(), open.is_empty()) {
                 (false, _) => format!("told twice: {repeated:?}"),
                 (true, true) => break,
@@ -173,6 +185,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_the_same_volume_continues_the_alert_about_a_backup() {
+        let listed = "firing backup-failed: The backup of volume data has a problem\n";
+        assert!(goes_on("backup-overdue", "The backup of volume data is overdue", listed));
+        assert!(!goes_on("backup-failed", "The backup of volume log has a problem", listed));
+    }
 
     #[test]
     fn a_second_message_about_an_open_alert_is_noticed() {
