@@ -40,7 +40,7 @@ select_changed() { # [--short] [COMMIT]
     git rev-parse --quiet --verify "$base^{commit}" >/dev/null || fail "there is no commit $base"
     { git diff --name-only --no-renames "$base" --; git ls-files --others --exclude-standard; } | .ci/affected | tee "$logs/affected"
     steps=(changed)
-    ! grep -qx 'step test' "$logs/affected" || steps=(format)
+    ! grep -qx 'step test' "$logs/affected" || steps=(format slow)
     for step in "${candidates[@]}"; do
         ! grep -qx "step $step" "$logs/affected" || steps+=("$step")
     done
