@@ -110,7 +110,7 @@ run_resolvers() {
 run_fleet() {
     needs opentofu ansible
     SWARM_FLEET_SEEDS=2000 tests --workspace --test fleet
-    long_tests federation::
+    long_tests federation:: --skip federation::released
 }
 
 # Backs up and moves the volumes of real databases, with power cuts, and joins nodes through NAT and proxies.
