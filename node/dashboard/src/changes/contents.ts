@@ -100,7 +100,9 @@ async function store(kind: ContentKind, { ID, Meta, Spec }: Stored, changed: Par
     return await post(`${kind}s/${ID}/update`, { ...call, body: { ...Spec, ...changed } });
   } catch (error) {
     if (!hasCode(error, "version_conflict")) throw error;
-    throw new Error(`Someone else has changed this ${kind}. Nothing was stored: cancel, and edit it again.`);
+    throw new Error(`Someone else has changed this ${kind}. Nothing was stored: cancel, and edit it again.`, {
+      cause: error,
+    });
   }
 }
 

@@ -113,7 +113,10 @@ function scheduling(volume: Volume, old: Settings): Change<Key> {
     } catch (error) {
       mayBeStored = !isRefusal(error);
       if (!mayBeStored) throw error;
-      throw new Error(`The settings may be stored, so keep their password \`${drawn}\`. ${messageOf(error)}`);
+      throw new Error(
+        `The settings may be stored, so keep their password \`${drawn}\`. ${messageOf(error)}`,
+        { cause: error },
+      );
     }
   }
 
