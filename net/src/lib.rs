@@ -19,6 +19,7 @@ pub mod gossip;
 pub mod jwt;
 pub mod late;
 pub mod port;
+mod provider;
 pub mod quic;
 pub mod rpc;
 mod silence;
@@ -33,3 +34,4 @@ pub mod views;
 pub mod websocket;
 
 pub use error::Error;
+pub use provider::provider;

@@ -316,7 +316,7 @@ async fn send(server: &Server, open: &mut Option<KubeClient>, request: Request) 
         };
         let (head, body) = client.exchange(method, &path, media, body).await?.into_parts();
         let text = String::from_utf8_lossy(&body.collect().await?.to_bytes()).into_owned();
-        *open = Some(client).filter(|_| head.status.is_success());
+        *open = head.status.is_success().then_some(client);
         anyhow::Ok(match head.status.as_u16() {
             429 => Outcome::Crowded,
             found if found == status && text.contains(answer) => Outcome::Expected,

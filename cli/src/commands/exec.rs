@@ -168,7 +168,7 @@ async fn send_input<W: AsyncWrite + Unpin>(
             else => pending().await,
         };
         if to.send(&chunk).await.is_err() {
-            return pending().await;
+            pending::<!>().await;
         }
     }
 }

@@ -79,7 +79,7 @@ impl Forward {
             };
             Failure::new(exit, format!("cannot listen on {at}: {error}"))
         })?;
-        let at = listener.local_addr().map_or(at, |known| known);
+        let at = listener.local_addr().unwrap_or(at);
         output::line(&format!("Forwarding {at} to {}:{}", self.reference, self.ports.remote))?;
         match accept(&listener, client, &path, self.ports.remote).await {}
     }

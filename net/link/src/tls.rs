@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ring::signature::{ED25519, UnparsedPublicKey};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
-use rustls::crypto::ring::{default_provider, sign};
+use rustls::crypto::ring::sign;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{AlwaysResolvesServerRawPublicKeys, NoServerSessionStorage};
@@ -50,7 +50,7 @@ pub async fn accept(stream: Stream, own: &ClusterKey) -> io::Result<(Stream, Pub
 
 /// Without `peer`, the caller must check the key after the handshake.
 pub(crate) fn client(own: &ClusterKey, peer: Option<PublicKey>, protocol: &[u8]) -> ClientConfig {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ClientConfig::builder_with_provider(swarm_net::provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring has TLS 1.3")
         .dangerous()
@@ -62,7 +62,7 @@ pub(crate) fn client(own: &ClusterKey, peer: Option<PublicKey>, protocol: &[u8])
 }
 
 pub(crate) fn server(own: &ClusterKey, protocol: &[u8]) -> ServerConfig {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ServerConfig::builder_with_provider(swarm_net::provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring has TLS 1.3")
         .with_client_cert_verifier(Arc::new(AnyKey))

@@ -17,7 +17,7 @@ use crate::Error;
 pub struct Connector(pub(super) Arc<ClientConfig>);
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Error> {
-    ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+    ClientConfig::builder_with_provider(crate::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(invalid)
 }
@@ -50,8 +50,7 @@ impl Connector {
     /// # Errors
     /// When TLS cannot be set up.
     pub fn for_probes() -> Result<Self, Error> {
-        let builder =
-            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let builder = ClientConfig::builder_with_provider(crate::provider());
         let mut connector =
             Self::trusting(builder.with_safe_default_protocol_versions().map_err(invalid)?);
         Arc::make_mut(&mut connector.0).enable_sni = false;

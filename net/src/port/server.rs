@@ -77,12 +77,12 @@ impl Acceptor {
                 (chain, key)
             }
         };
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = crate::provider();
         // Without an issuer, a browser asks its user to choose among all their certificates. With one, other
         // clients would withhold a certificate that their user has made.
         let issuers = Vec::from_iter(is_browser.then(|| CLIENT_ISSUER.to_vec().into()));
         let clients = AnyKey(provider.signature_verification_algorithms, issuers);
-        let mut config = ServerConfig::builder_with_provider(provider.into())
+        let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(invalid)?
             .with_client_cert_verifier(Arc::new(clients))
@@ -97,8 +97,7 @@ impl Acceptor {
 /// The outer TLS of tunnels, with a certificate that proves nothing. Some proxies speak only TLS 1.2.
 pub(crate) fn outer_acceptor() -> Result<tokio_rustls::TlsAcceptor, Error> {
     let (chain, key) = KeyAndCertificate::for_server("swarm", vec!["swarm".to_owned()])?.chain()?;
-    let builder =
-        ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = ServerConfig::builder_with_provider(crate::provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(invalid)?;
     let mut config = builder.with_no_client_auth().with_single_cert(chain, key).map_err(invalid)?;
     config.send_tls13_tickets = 0;

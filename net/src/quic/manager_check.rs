@@ -13,7 +13,7 @@ use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureSc
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 
-use super::{tls, trust};
+use super::trust;
 use crate::Error;
 use crate::ca::certificate::NodeCertificate;
 use crate::ca::digest;
@@ -48,7 +48,7 @@ pub(super) struct ManagerCheck {
 impl ManagerCheck {
     pub(super) fn new(trusted: &Trusted, addr: SocketAddr) -> Self {
         let trusted = trusted.clone();
-        Self { trusted, addr, provider: tls::provider(), verdict: Mutex::new(None) }
+        Self { trusted, addr, provider: crate::provider(), verdict: Mutex::new(None) }
     }
 
     /// Why the peer was not trusted.

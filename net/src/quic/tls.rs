@@ -10,7 +10,6 @@ use std::time::{Duration, SystemTime};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::time_provider::TimeProvider;
@@ -20,10 +19,10 @@ use swarm_model::clock::Clock;
 use swarm_model::units::Timestamp;
 
 use super::{limits, trust};
-use crate::Error;
 use crate::ca::Identity;
 use crate::rpc::Lane;
 use crate::transport::Members;
+use crate::{Error, provider};
 
 const WHAT: &str = "node identity";
 
@@ -114,10 +113,6 @@ impl Credentials {
             Lane::Relay => self.relay.clone(),
         }
     }
-}
-
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn roots(identity: &Identity) -> Result<Arc<RootCertStore>, Error> {

@@ -19,9 +19,9 @@ use rustls::{
 };
 use swarm_model::units::Timestamp;
 
-use super::tls::provider;
 use crate::Error;
 use crate::ca::certificate::NodeCertificate;
+use crate::provider;
 use crate::rpc::admission::is_impostor;
 use crate::transport::{Members, Membership};
 

@@ -66,6 +66,7 @@ fn trusting(
     trusted: BTreeSet<[u8; 32]>,
     has_authorities: bool,
 ) -> io::Result<Tls> {
+    #[expect(deprecated, reason = "the program has one library for cryptography")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()

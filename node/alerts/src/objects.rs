@@ -107,7 +107,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 fn needs(record: &ResourceSpec) -> Option<Vec<Need>> {
     let (key, kind) = (&record.key, record.key.kind.as_str());
     let is_watched = record.waits || WEBHOOKS.contains(&kind) || OTHER_KINDS.contains(&kind);
-    let body = Some(&record.body).filter(|_| is_watched && record.owner.is_none())?;
+    let body = (is_watched && record.owner.is_none()).then_some(&record.body)?;
     let body: Value = serde_json::from_str(body).ok()?;
     if body["metadata"]["deletionTimestamp"].is_string() {
         return None;

@@ -92,7 +92,8 @@ impl<'a> Schedule<'a> {
         let millis = i64::try_from(after.as_millis()).ok()?;
         // Due times are whole seconds.
         let begin = Moment::from_second(millis.div_euclid(1000).checked_add(1)?).ok()?;
-        let last = begin.to_zoned(self.zone.clone()).date().year().saturating_add(YEARS_MAX);
+        let last =
+            begin.to_zoned_datetime(self.zone.clone()).date().year().saturating_add(YEARS_MAX);
         let mut from = begin;
         let mut before = self.zone.to_offset(begin - SignedDuration::from_secs(1));
         loop {

@@ -237,7 +237,7 @@ proptest! {
         let text = format!("{minute} {hour} {day} * {weekday}");
         let spec = spec(&text, zone);
         let schedule = Schedule::new(&spec).expect("the time zone exists");
-        let begin = jiff::civil::date(year, 1, 1).to_zoned(TimeZone::UTC).expect("in range");
+        let begin = jiff::civil::date(year, 1, 1).to_zoned_datetime(TimeZone::UTC).expect("in range");
         // Start near a change of the UTC offset, if there is one.
         let change = schedule.zone.following(begin.timestamp()).nth(nth);
         let middle = change.map_or(begin.timestamp(), |change| change.timestamp()).as_second();

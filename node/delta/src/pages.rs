@@ -28,14 +28,15 @@ pub(crate) fn read(base: &mut dyn Scratch, page: u32, bytes: &mut Vec<u8>) -> io
 
 /// The chunks of a base.
 pub(crate) struct Index {
-    average: u32,
+    average: usize,
     /// The checksum and the page of each chunk, sorted.
     chunks: Vec<(u32, u32)>,
 }
 
 impl Index {
     pub(crate) fn of(base: &mut dyn Scratch) -> io::Result<Self> {
-        let average = u32::try_from(base.seek(SeekFrom::End(0))? / CHUNKS_MAX).unwrap_or(u32::MAX);
+        let average =
+            usize::try_from(base.seek(SeekFrom::End(0))? / CHUNKS_MAX).unwrap_or(usize::MAX);
         let average = average.clamp(AVERAGE_MIN, AVERAGE_MAX).next_power_of_two();
         let (mut chunks, mut bytes, mut page) = (Vec::new(), Vec::new(), 0);
         while read(base, page, &mut bytes)? > 0 {
@@ -79,7 +80,7 @@ impl Index {
     }
 }
 
-fn checksums(bytes: &[u8], average: u32) -> impl Iterator<Item = u32> {
+fn checksums(bytes: &[u8], average: usize) -> impl Iterator<Item = u32> {
     let chunks = FastCDC::new(bytes, average / 4, average, average * 4);
     chunks.map(|it| crc32c::crc32c(&bytes[it.offset..][..it.length]))
 }

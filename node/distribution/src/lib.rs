@@ -6,6 +6,8 @@
 //!
 //! A *loaded* image did not come from a registry. For example, a user has loaded it from a file.
 
+#![expect(clippy::result_large_err, reason = "one copy for each request to a registry")]
+
 #[cfg(test)]
 #[macro_use]
 extern crate swarm_testing;

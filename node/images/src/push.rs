@@ -199,6 +199,7 @@ impl Upload<'_> {
     }
 
     /// Pushes one manifest of an index. A manifest that only the registry has is not fetched.
+    #[expect(clippy::result_large_err, reason = "one copy for each request to a registry")]
     async fn entry(&mut self, digest: Digest) -> Result<(), Unsent> {
         let is_here = self.images.blobs().size(digest).is_some();
         if !is_here && self.session.has_manifest(digest).await.map_err(Unsent::Target)? {
@@ -209,6 +210,7 @@ impl Upload<'_> {
     }
 
     /// Pushes the blobs of the manifest `digest`, and returns the manifest.
+    #[expect(clippy::result_large_err, reason = "one copy for each request to a registry")]
     async fn blobs(&mut self, digest: Digest) -> Result<Vec<u8>, Unsent> {
         let bytes = self.parts.manifest(digest).await.map_err(Unsent::Source)?;
         let Document::Manifest(manifest) = read(digest, &bytes).map_err(Unsent::Source)? else {

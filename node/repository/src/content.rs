@@ -18,7 +18,7 @@ use crate::store::Store;
 
 /// The least size of a chunk, the mean distance from there to its end, and its largest size. Small chunks suit
 /// databases. Without normalization, the cuts after a change return sooner to those of the last backup.
-const CHUNKS: [u32; 3] = [64 << 10, 64 << 10, 512 << 10];
+const CHUNKS: [usize; 3] = [64 << 10, 64 << 10, 512 << 10];
 /// Beyond this offset, chunks are four times as large, which keeps the index of a huge file small.
 const LARGE_FROM: u64 = 2 << 30;
 const BUFFER: usize = 4 << 20;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use aes::cipher::{BlockEncrypt as _, KeyInit as _, KeyIvInit as _, StreamCipher as _};
+use aes::cipher::{BlockCipherEncrypt as _, KeyInit as _, KeyIvInit as _, StreamCipher as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use poly1305::universal_hash::UniversalHash as _;
@@ -88,15 +88,20 @@ impl Key {
         Id::of(&self.0).0.iter().fold(0, |all, it| all << 8 | u64::from(*it))
     }
 
-    fn crypt(&self, nonce: &[u8], data: &mut [u8]) {
-        ctr::Ctr128BE::<aes::Aes256Enc>::new(self.0[..32].into(), nonce.into())
+    /// The `N` bytes of the key from `start` on.
+    fn part<const N: usize>(&self, start: usize) -> &[u8; N] {
+        self.0[start..].first_chunk().expect("is a part of the key")
+    }
+
+    fn crypt(&self, nonce: &[u8; 16], data: &mut [u8]) {
+        ctr::Ctr128BE::<aes::Aes256Enc>::new(self.part::<32>(0).into(), nonce.into())
             .apply_keystream(data);
     }
 
-    fn tag(&self, nonce: &[u8], data: &[u8]) -> [u8; 16] {
-        let mut key = [&self.0[48..], nonce].concat();
-        aes::Aes128Enc::new(self.0[32..48].into()).encrypt_block((&mut key[16..]).into());
-        let mut mac = poly1305::Poly1305::new(key[..].into());
+    fn tag(&self, nonce: &[u8; 16], data: &[u8]) -> [u8; 16] {
+        let mut once = aes::Block::from(*nonce);
+        aes::Aes128Enc::new(self.part::<16>(32).into()).encrypt_block(&mut once);
+        let mut mac = poly1305::Poly1305::new(&self.0[48..].iter().copied().chain(once).collect());
         // Whole blocks get no padding, and this call takes four of them at once.
         let (blocks, rest) = data.split_at(data.len() - data.len() % poly1305::BLOCK_SIZE);
         mac.update_padded(blocks);
@@ -131,12 +136,8 @@ impl Key {
         {
             return None;
         }
-        let cost = scrypt::Params::new(
-            n.ilog2().try_into().ok()?,
-            r.try_into().ok()?,
-            p.try_into().ok()?,
-            64,
-        );
+        let cost =
+            scrypt::Params::new(n.ilog2().try_into().ok()?, r.try_into().ok()?, p.try_into().ok()?);
         let mut key = [0; 64];
         scrypt::scrypt(password.as_bytes(), salt, &cost.ok()?, &mut key).ok()?;
         Some(Self(key))

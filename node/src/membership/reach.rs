@@ -123,7 +123,7 @@ pub(crate) fn own_host(config: &NodeConfig) -> Option<Host> {
 
 /// A port that is in use does not stop the node, which still has UDP.
 async fn listen(addr: SocketAddr, port: Arc<TcpPort>, tasks: TaskGroup) {
-    for failures in 0_u64.. {
+    for failures in 0..u64::MAX {
         let serving =
             async { port.clone().serve(TcpListener::bind(addr).await?, tasks.clone()).await };
         if let Err(error) = serving.await

@@ -138,7 +138,7 @@ async fn send(shipping: Arc<Shipping>, id: ObjectId, sink: LogSink) -> Infallibl
     loop {
         let target = calls::target(&shipping, id, &sink.settings.sealed).await;
         match target.and_then(|it| Client::new(sink.settings.format, it, host.clone())) {
-            Ok(client) => return shipping.shipper.send(id, client).await,
+            Ok(client) => shipping.shipper.send(id, client).await,
             Err(why) => {
                 shipping
                     .shipper

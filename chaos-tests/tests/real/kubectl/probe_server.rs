@@ -20,8 +20,9 @@ use super::node::Node;
 /// Serves until the result is dropped. The header `Host: well` and the gRPC service `well` are healthy.
 pub(super) fn start(node: &Node) -> Result<DropGuard> {
     let own = rcgen::generate_simple_self_signed(["other".to_owned()])?;
-    let config =
-        ServerConfig::builder_with_protocol_versions(&[&version::TLS12]).with_no_client_auth();
+    let config = ServerConfig::builder_with_provider(swarm_net::provider())
+        .with_protocol_versions(&[&version::TLS12])?
+        .with_no_client_auth();
     let config = config.with_single_cert(vec![own.cert.der().clone()], own.signing_key.into())?;
     let (network, stop) =
         (File::open(node.wrapper()[1].trim_start_matches("--net="))?, CancellationToken::new());

@@ -36,7 +36,9 @@ impl WebhookServer {
     pub(super) fn start(node: &Node) -> Result<Self> {
         let names = ["127.0.0.1", "hook.default.svc"].map(String::from);
         let own = rcgen::generate_simple_self_signed(names)?;
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(swarm_net::provider())
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth();
         let config =
             config.with_single_cert(vec![own.cert.der().clone()], own.signing_key.into())?;
         let network = File::open(node.wrapper()[1].trim_start_matches("--net="))?;

@@ -173,7 +173,7 @@ impl Shares {
             let (dirs, mut views) = (self.shared_dirs().await, self.views.clone());
             let is_needed = |view: &Arc<View>| self.is_exclusive(view) == Some(true);
             if dirs.is_empty() || views.wait_for(is_needed).await.is_err() {
-                return pending().await;
+                pending::<!>().await;
             }
             if let Err(error) = self.request(dirs).await {
                 tracing::warn!(task_id = %self.task, error, "cannot lease a share, retrying");

@@ -193,7 +193,7 @@ impl Member<'_> {
             || record.assignment.configs.is_empty()
         {
             drop(record);
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let mut renewer = self.pod.actor.renewer.clone();
         renewer.container = Some(Box::new((self.id, self.spec.clone())));

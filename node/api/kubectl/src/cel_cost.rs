@@ -29,7 +29,8 @@ thread_local! {
 /// Runs an evaluation. `None` if it has reached the limit.
 pub(crate) fn limited<T>(evaluate: impl FnOnce() -> T) -> Option<T> {
     LEFT.set(Some(BYTES_MAX));
-    Some(evaluate()).filter(|_| LEFT.get().is_some())
+    let value = evaluate();
+    LEFT.get().is_some().then_some(value)
 }
 
 /// The libraries, and the functions that [`instrument`] uses.

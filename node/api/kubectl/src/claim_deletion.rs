@@ -106,7 +106,7 @@ pub(crate) async fn release(
     is_dry: bool,
 ) -> Result<Release, Error> {
     let now = protobuf::time(node.0.now());
-    let node = Some(node).filter(|_| !is_dry);
+    let node = (!is_dry).then_some(node);
     match (target.resource.kind(), record, claims::member(snapshot, target)) {
         ("Namespace", ..) => Ok(of_namespace(snapshot, &target.name, &now)),
         ("StatefulSet", Some(set), _) if set.text(WHEN_DELETED) == "Delete" => {

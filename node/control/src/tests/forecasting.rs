@@ -501,7 +501,7 @@ impl Act {
                 };
             }),
             Self::Bound(at, share) => alter(service(at)?, &|spec| {
-                spec.min_available = Some(share).filter(|_| !spec.mode.is_job());
+                spec.min_available = (!spec.mode.is_job()).then_some(share);
             }),
             Self::Depend(at, on) => {
                 let on = view.services[&service(on)?].spec.name.clone();

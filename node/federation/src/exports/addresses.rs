@@ -25,7 +25,7 @@ impl Addresses {
     /// Reads the file, if it exists. Blocking.
     pub(super) fn load(path: &Path) -> Self {
         let bytes = fs::read(path).unwrap_or_default();
-        let names = (0..ADDRESSES).zip(bytes.chunks_exact(SLOT)).filter_map(|(number, slot)| {
+        let names = (0..ADDRESSES).zip(bytes.as_chunks::<SLOT>().0).filter_map(|(number, slot)| {
             let name = str::from_utf8(slot).ok()?.trim_end_matches('\0');
             (!name.is_empty()).then(|| (number, (name.to_owned(), 0)))
         });

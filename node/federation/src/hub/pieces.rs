@@ -14,7 +14,7 @@ use crate::federation::Federation;
 
 const PREFIX: &str = "piece-";
 /// The average bytes of a piece.
-const PIECE: u32 = 256 << 10;
+const PIECE: usize = 256 << 10;
 
 fn listed(record: &Record) -> Vec<String> {
     store::decode(record).unwrap_or_default()

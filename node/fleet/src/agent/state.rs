@@ -175,7 +175,7 @@ impl AgentState {
     /// The releases whose content and images the site must keep.
     pub fn needed(&self) -> impl Iterator<Item = (&FleetId, &Order)> {
         let installed = self.fleets.iter().flat_map(|(id, fleet)| {
-            let attempt = Some(&fleet.attempt.order).filter(|_| fleet.stage != Stage::Failed);
+            let attempt = (fleet.stage != Stage::Failed).then_some(&fleet.attempt.order);
             let orders =
                 [attempt, fleet.running.as_ref().map(|it| &it.order), fleet.previous.as_ref()];
             orders.into_iter().flatten().map(move |order| (id, order))

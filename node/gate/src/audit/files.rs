@@ -60,11 +60,11 @@ impl Series {
             File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
         DiskReserve::new(FREE_BYTES).take(&file, 0)?;
         // A power cut or a full disk can leave half a line.
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if let Some(end) = file.metadata()?.len().checked_sub(1) {
             file.read_exact_at(&mut last, end)?;
         }
-        let mut text = if last == [b'\n'] { Vec::new() } else { vec![b'\n'] };
+        let mut text = if last == *b"\n" { Vec::new() } else { vec![b'\n'] };
         super::lines::append(&mut text, entries)?;
         journal::write(LogKind::Audit, text.trim_ascii_start());
         file.write_all(&sealed::seal(&keys_of(data_dir), text))

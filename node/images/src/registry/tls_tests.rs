@@ -26,6 +26,7 @@ fn certified(name: &str, is_authority: bool) -> (Arc<ServerConfig>, String) {
     }
     let made = made.self_signed(&signing).unwrap();
     let key = PrivateKeyDer::Pkcs8(signing.serialize_der().into());
+    #[expect(deprecated, reason = "the program has one library for cryptography")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -60,7 +60,7 @@ fn without_resolved(line: &str) -> String {
     for word in sources.split_whitespace() {
         // An action in brackets belongs to the source before it.
         is_kept = if word.starts_with('[') { is_kept } else { word != "resolve" };
-        kept.extend(Some(word).filter(|_| is_kept));
+        kept.extend(is_kept.then_some(word));
     }
     if !kept.contains(&"dns") {
         kept.push("dns");

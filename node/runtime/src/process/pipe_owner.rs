@@ -32,7 +32,6 @@ pub(super) fn is_pipe(stream: impl AsFd) -> bool {
 #[cfg(test)]
 mod tests {
     use std::fs::File;
-    use std::os::fd::AsFd as _;
 
     use rustix::fs::{CWD, FileType, Mode, fstat, mknodat};
 

@@ -2,7 +2,7 @@
 //! TPM 2.0 Library, part 1: `KDFa`, `KDFe`, the session's HMAC, and the encryption of parameters.
 
 use aes::Aes128;
-use aes::cipher::{BlockEncrypt as _, KeyInit as _};
+use aes::cipher::{BlockCipherEncrypt as _, KeyInit as _};
 use ring::agreement::{ECDH_P256, EphemeralPrivateKey, UnparsedPublicKey, agree_ephemeral};
 use ring::hmac;
 use ring::rand::SystemRandom;

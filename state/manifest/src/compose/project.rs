@@ -128,7 +128,10 @@ impl Project<'_> {
         let mut files = Vec::from_iter(files);
         files.order_by(|one, other| Path::new(&one.0).cmp(Path::new(&other.0)));
         let inner = Vec::from_iter(
-            all_targets.iter().filter_map(|it| it.strip_prefix(target).ok()).filter(|it| *it != ""),
+            all_targets
+                .iter()
+                .filter_map(|it| it.strip_prefix(target).ok())
+                .filter(|it| !it.is_empty()),
         );
         let is_hidden = |file: &String| inner.iter().any(|it| Path::new(file).starts_with(it));
         for (file, rights) in files.iter().filter(|(file, _)| !is_hidden(file)) {

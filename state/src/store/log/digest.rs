@@ -96,11 +96,11 @@ fn hash(at: Position, payload: &[u8]) -> u64 {
         (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95) // rustc's FxHash
     };
     let mut hash = mix(mix(super::to_u64(payload.len()), at.index), at.term);
-    let mut words = payload.chunks_exact(8);
-    for word in &mut words {
-        hash = mix(hash, word.first_chunk().map_or(0, |word| u64::from_le_bytes(*word)));
+    let (words, rest) = payload.as_chunks();
+    for word in words {
+        hash = mix(hash, u64::from_le_bytes(*word));
     }
-    for byte in words.remainder() {
+    for byte in rest {
         hash = mix(hash, u64::from(*byte));
     }
     // The finalizer of MurmurHash3. The hashes are summed, so every bit of a hash must depend on all input bits.

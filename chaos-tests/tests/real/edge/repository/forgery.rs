@@ -1,6 +1,6 @@
 //! Repositories with valid encryption and invalid content.
 
-use aes::cipher::{BlockEncrypt as _, KeyInit as _, KeyIvInit as _, StreamCipher as _};
+use aes::cipher::{BlockCipherEncrypt as _, KeyInit as _, KeyIvInit as _, StreamCipher as _};
 use anyhow::{Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -17,11 +17,14 @@ struct Forger<'a>(&'a Rig, [u8; 64]);
 impl Forger<'_> {
     fn seal(&self, plain: &[u8]) -> Vec<u8> {
         let (key, nonce, mut data) = (&self.1, &[7; 16][..], plain.to_vec());
-        ctr::Ctr128BE::<aes::Aes256Enc>::new(key[..32].into(), nonce.into())
+        ctr::Ctr128BE::<aes::Aes256Enc>::new_from_slices(&key[..32], nonce)
+            .expect("valid")
             .apply_keystream(&mut data);
         let mut once = [&key[48..], nonce].concat();
-        aes::Aes128Enc::new(key[32..48].into()).encrypt_block((&mut once[16..]).into());
-        [nonce, &data, &poly1305::Poly1305::new(once[..].into()).compute_unpadded(&data)].concat()
+        let cipher = aes::Aes128Enc::new_from_slice(&key[32..48]).expect("valid");
+        cipher.encrypt_block((&mut once[16..]).try_into().expect("is a block"));
+        let mac = poly1305::Poly1305::new_from_slice(&once).expect("valid");
+        [nonce, &data, &mac.compute_unpadded(&data)].concat()
     }
 
     fn put(&self, dir: &str, bytes: Vec<u8>) -> Result<()> {
@@ -60,7 +63,7 @@ impl Forger<'_> {
 #[test]
 fn a_hostile_repository_changes_nothing_outside_the_restored_directory() -> Result<()> {
     let (rig, mut key) = (Rig::new()?, [0; 64]);
-    let cost = scrypt::Params::new(1, 1, 1, 64).expect("valid");
+    let cost = scrypt::Params::new(1, 1, 1).expect("valid");
     scrypt::scrypt(PASSWORD.as_bytes(), &[], &cost, &mut key).expect("valid");
     rig.random("file", 1)?;
     let (forger, before) = (Forger(&rig, key), rig.source()?);

@@ -25,7 +25,7 @@ pub(super) enum Target<'a> {
 
 impl<'a> Target<'a> {
     pub(super) fn parse(path: &'a str) -> Option<Self> {
-        let rest = path.strip_prefix("/v2/").or(Some("").filter(|_| path == "/v2"))?;
+        let rest = path.strip_prefix("/v2/").or((path == "/v2").then_some(""))?;
         let Some((start, last)) = rest.rsplit_once('/') else {
             return rest.is_empty().then_some(Self::Base);
         };

@@ -57,7 +57,7 @@ fn first<'a>(path: &str, value: &'a Value, depth: usize) -> Option<&'a Value> {
     let next = |path, value| first(path, value, depth + 1);
     if let Some(rest) = path.strip_prefix("..") {
         // A second descent would multiply the cost.
-        let own = Some(&path[1..]).filter(|_| !rest.contains(".."))?;
+        let own = (!rest.contains("..")).then_some(&path[1..])?;
         return next(own, value).or_else(|| children.find_map(|it| next(path, it)));
     }
     if let Some(filter) = path.strip_prefix("[?(") {
