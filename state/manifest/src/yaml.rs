@@ -17,6 +17,8 @@ const VALUE_BYTES: usize = 32;
 const MERGE: &str = "<<";
 /// The prefix of the parser's error for an under-indented line within brackets.
 const INDENTATION: &str = "invalid indentation";
+/// The parser's error for such a line within quotes. It names the line of the opening quote.
+const QUOTED: &str = "invalid indentation in quoted scalar";
 /// Maximum number of lines in a file that are re-indented for the parser.
 const INDENTED_MAX: usize = 1000;
 /// The number of spaces added to a re-indented line. It has to exceed the indentation of the enclosing key.
@@ -49,17 +51,24 @@ pub fn documents(text: &str) -> Result<Vec<Node>, Fault> {
 
 /// Parses a file. Many files put the closing `]` of a list at the same indentation as the list's key. The YAML
 /// specification and the parser forbid that, but other programs accept it. This function therefore indents such
-/// lines. That is safe because indentation has no meaning within brackets.
+/// lines. That is safe because indentation has no meaning within brackets. The same holds within quotes.
 fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     let (mut text, mut last) = (Cow::Borrowed(text), 0);
+    // If the file stays unreadable, a quote that seemed to go on was probably never closed.
+    let mut unclosed = None;
     // Each attempt reads the text from its start.
     for _ in 0..INDENTED_MAX.min((COPIES_MAX_MIB << 21) / (text.len() + 1)) {
         match read_strictly(&text, allows_marks) {
+            Err(fault) if fault.reason == QUOTED => {
+                last = fault.line.max(last) + 1;
+                text = indented(&text, last).into();
+                unclosed.get_or_insert(fault);
+            }
             Err(fault) if fault.reason.starts_with(INDENTATION) && fault.line != last => {
                 last = fault.line;
                 text = indented(&text, last).into();
             }
-            read => return read.map_err(|fault| explained(&text, fault)),
+            read => return read.map_err(|fault| explained(&text, unclosed.unwrap_or(fault))),
         }
     }
     read_strictly(&text, allows_marks)
@@ -316,5 +325,33 @@ mod tests {
         let copied = parse("a:\n  b:\u{a0}c\n  d: e").expect_err("has a no-break space");
         assert!(copied.line == 2 && copied.reason.contains("a no-break space"), "{copied:?}");
         assert!(parse("a: [\n").is_err() && parse("a:\n  b: c\n d: e").is_err());
+    }
+
+    /// The last document of a file, without the numbers of its lines.
+    fn last_document(text: &str) -> String {
+        let last = documents(text).expect(text).pop();
+        format!("{last:?}").replace(|c: char| c.is_ascii_digit(), "")
+    }
+
+    #[test]
+    fn files_that_the_specification_forbids_stay_readable() {
+        for (loose, strict) in [
+            ("a:\n  - 'x\n  y'\n", "a: ['x y']"),
+            ("a: &x b\n---\nc: *x\n", "c: b"),
+            ("a: [echo, >f]", "a:\n- echo\n- '>f'"),
+            ("a: '\u{1b}[m'", r#"a: "\e[m""#),
+        ] {
+            let text = |yaml: &str| last_document(yaml).replace("Word", "Text");
+            assert_eq!(text(loose), text(strict), "{loose}");
+        }
+    }
+
+    #[test]
+    fn quoted_text_may_continue_at_any_indentation() {
+        let loose = "a:\n  b: \"w\n    x\n  y\n\nz\"\n  c: 'p\nq'\n  d: |\n    e\n";
+        let strict = r#"a: {b: "w x y\nz", c: 'p q', d: "e\n"}"#;
+        assert_eq!(last_document(loose), last_document(strict));
+        let unclosed = parse("a:\n  b: \"x\n  c: d\n  e: \"f\"\n").expect_err("lacks a quote");
+        assert_eq!(unclosed.line, 2, "{unclosed:?}");
     }
 }
