@@ -19,6 +19,8 @@ const MERGE: &str = "<<";
 const INDENTATION: &str = "invalid indentation";
 /// The parser's error for such a line within quotes. It names the line of the opening quote.
 const QUOTED: &str = "invalid indentation in quoted scalar";
+/// The prefix of its error if text follows a closing quote, as when that quote was meant to open a value.
+const AFTER_QUOTE: &str = "invalid trailing content";
 /// Maximum number of lines in a file that are re-indented for the parser.
 const INDENTED_MAX: usize = 1000;
 /// The number of spaces added to a re-indented line. It has to exceed the indentation of the enclosing key.
@@ -54,21 +56,26 @@ pub fn documents(text: &str) -> Result<Vec<Node>, Fault> {
 /// lines. That is safe because indentation has no meaning within brackets. The same holds within quotes.
 fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     let (mut text, mut last) = (Cow::Borrowed(text), 0);
-    // If the file stays unreadable, a quote that seemed to go on was probably never closed.
-    let mut unclosed = None;
+    let mut opened = None;
     // Each attempt reads the text from its start.
     for _ in 0..INDENTED_MAX.min((COPIES_MAX_MIB << 21) / (text.len() + 1)) {
         match read_strictly(&text, allows_marks) {
             Err(fault) if fault.reason == QUOTED => {
                 last = fault.line.max(last) + 1;
                 text = indented(&text, last).into();
-                unclosed.get_or_insert(fault);
+                opened = Some(fault.line);
+            }
+            Err(fault)
+                if fault.reason.starts_with(AFTER_QUOTE)
+                    && let Some(line) = opened =>
+            {
+                return Err(Fault::new(line, "the quote is not closed"));
             }
             Err(fault) if fault.reason.starts_with(INDENTATION) && fault.line != last => {
                 last = fault.line;
                 text = indented(&text, last).into();
             }
-            read => return read.map_err(|fault| explained(&text, unclosed.unwrap_or(fault))),
+            read => return read.map_err(|fault| explained(&text, fault)),
         }
     }
     read_strictly(&text, allows_marks)
@@ -352,6 +359,8 @@ mod tests {
         let strict = r#"a: {b: "w x y\nz", c: 'p q', d: "e\n"}"#;
         assert_eq!(last_document(loose), last_document(strict));
         let unclosed = parse("a:\n  b: \"x\n  c: d\n  e: \"f\"\n").expect_err("lacks a quote");
-        assert_eq!(unclosed.line, 2, "{unclosed:?}");
+        assert_eq!(unclosed, Fault::new(2, "the quote is not closed"));
+        let later = parse("a:\n  b: 'x\ny'\n  c: d\n  c: e\n").expect_err("c occurs twice");
+        assert_eq!(later.line, 5, "{later:?}");
     }
 }
