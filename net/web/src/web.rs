@@ -170,7 +170,7 @@ impl Web {
             Address::of(&uri).ok_or_else(|| io::Error::other("it does not use HTTP or HTTPS"))?;
         let mut head = crate::exchange::request(&method, &to, &uri);
         for (name, value) in headers {
-            head = head.header(name, value);
+            head = head.header(name, value.as_bytes());
         }
         let has_login = head.headers_ref().is_some_and(|it| it.contains_key(AUTHORIZATION));
         if let Some((user, password)) = url.login.filter(|_| !has_login) {
@@ -210,4 +210,32 @@ async fn limited<T>(within: Duration, work: impl Future<Output = io::Result<T>>)
         let why = error.to_string();
         io::Error::new(error.kind(), why.split(" (permit").next().unwrap_or_default())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[test(one_thread)]
+    async fn a_header_of_a_user_may_be_any_line_of_text() {
+        assert!(crate::check_header("x-site", "a\nb").is_err());
+        assert_eq!(crate::check_header("x-site", "Zürich"), Ok(()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let serve = async {
+            let (mut stream, mut head) = (listener.accept().await?.0, Vec::new());
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(stream.read_u8().await?);
+            }
+            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await?;
+            Ok(String::from_utf8(head).unwrap())
+        };
+        let (web, headers) = (Web::new(""), [("x-site".to_owned(), "Zürich".to_owned())]);
+        let post = web.post(&url, &headers, Bytes::new(), Duration::from_secs(60));
+        let (head, _answer) = tokio::try_join!(serve, post).unwrap();
+        assert!(head.contains("\r\nx-site: Zürich\r\n"), "{head}");
+    }
 }

@@ -95,7 +95,7 @@ pub fn check_header(name: &str, value: &str) -> Result<(), String> {
     if RESERVED.contains(&name.as_str()) {
         return Err(format!("the header {name} cannot be changed"));
     }
-    if value.len() > TEXT_MAX || HeaderValue::from_str(value).is_err() {
+    if value.len() > TEXT_MAX || HeaderValue::from_bytes(value.as_bytes()).is_err() {
         return Err(format!("the header {name} must be one line of at most {TEXT_MAX} bytes"));
     }
     Ok(())

@@ -51,10 +51,24 @@ impl Dialect {
         let mut response = answer::json(status, &body);
         // kubectl ignores the body of a response to discovery, but prints warnings.
         if self == Self::Kubernetes
-            && let Ok(warning) = HeaderValue::try_from(format!("299 - {message:?}"))
+            && let Ok(warning) = HeaderValue::from_bytes(format!("299 - {message:?}").as_bytes())
         {
             response.headers_mut().insert(header::WARNING, warning);
         }
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kubectl_gets_a_refusal_as_a_warning_also_if_it_is_not_ascii() {
+        let response = Dialect::Kubernetes.refusal(StatusCode::FORBIDDEN, "not for zoë");
+        assert_eq!(
+            response.headers()[header::WARNING].as_bytes(),
+            "299 - \"not for zoë\"".as_bytes()
+        );
     }
 }
