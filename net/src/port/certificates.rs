@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -31,6 +31,11 @@ pub(super) fn invalid(error: impl ToString) -> Error {
     Error::certificate("certificate of the API port", error)
 }
 
+/// The CA's key also signs tokens, which need this curve.
+fn new_key() -> Result<KeyPair, Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(invalid)
+}
+
 /// The CA that signs the certificates of the managers' ports, and nothing else.
 pub struct Authority {
     certificate: Vec<u8>,
@@ -50,8 +55,7 @@ impl Authority {
         number: u64,
         former: Option<&Self>,
     ) -> Result<(Self, Option<Vec<u8>>), Error> {
-        let (mut params, key) =
-            (CertificateParams::default(), KeyPair::generate().map_err(invalid)?);
+        let (mut params, key) = (CertificateParams::default(), new_key()?);
         params.distinguished_name.push(DnType::CommonName, format!("swarm-api-ca-{number}"));
         params.distinguished_name.push(DnType::OrganizationName, cluster.to_string());
         params.not_before = OffsetDateTime::UNIX_EPOCH;
@@ -126,7 +130,7 @@ fn leaf(
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![purpose];
-    Ok((params, KeyPair::generate().map_err(invalid)?))
+    Ok((params, new_key()?))
 }
 
 /// A private key and its certificate, both PEM.
