@@ -22,6 +22,6 @@ mod selection;
 #[doc(hidden)]
 pub use inventory::submit;
 pub use need::Need;
-pub use program::write_program;
+pub use program::{example, write_program};
 pub use runner::{Outcome, Test, main};
 pub use swarm_testing_macros::test;

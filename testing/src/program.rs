@@ -1,8 +1,15 @@
-//! Programs that a test writes and then starts.
+//! Programs that a test starts.
 
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+/// The path of the example `name`, in the profile of the running test. Cargo does not tell tests this path.
+pub fn example(name: &str) -> io::Result<PathBuf> {
+    let own = std::env::current_exe()?;
+    let examples = own.ancestors().map(|it| it.join("examples")).find(|it| it.is_dir());
+    Ok(examples.ok_or(io::ErrorKind::NotFound)?.join(name))
+}
 
 /// Writes an executable file that can be started at once.
 ///

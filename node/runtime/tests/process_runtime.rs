@@ -174,9 +174,7 @@ fn kill(pid: &str, signal: Signal) {
 }
 
 fn supervisor() -> PathBuf {
-    // target/debug/deps/<this test> → target/debug/examples/task_supervisor
-    let own = std::env::current_exe().unwrap();
-    let supervisor = own.ancestors().nth(2).unwrap().join("examples/task_supervisor");
+    let supervisor = swarm_testing::example("task_supervisor").unwrap();
     // Check that the example binary is up to date. An old binary might not support containers, and would run their
     // programs on the host.
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

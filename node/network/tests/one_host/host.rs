@@ -44,10 +44,7 @@ pub(super) struct Container {
 }
 
 fn program() -> PathBuf {
-    let mut path = std::env::current_exe().unwrap();
-    path.pop();
-    path.pop();
-    path.join("examples/data_plane")
+    swarm_testing::example("data_plane").unwrap()
 }
 
 /// Runs `work` in a network namespace.

@@ -57,10 +57,7 @@ pub(crate) fn on(host: &str, program: &Path) -> Command {
 }
 
 pub(crate) fn program() -> PathBuf {
-    let mut path = std::env::current_exe().unwrap();
-    path.pop();
-    path.pop();
-    path.join("examples/data_plane")
+    swarm_testing::example("data_plane").unwrap()
 }
 
 impl Host {
