@@ -267,7 +267,7 @@ pub(super) fn send_to(process: &OwnedFd, signal: i32) -> Result<(), Errno> {
 }
 
 /// Sleeps between two passes. The pause grows with `round`.
-fn pause(round: u32) {
+pub(super) fn pause(round: u32) {
     let pause = Timespec { tv_sec: 0, tv_nsec: REAP_PAUSE_NS << round.min(REAP_DOUBLINGS) };
     rustix::event::poll(&mut [], Some(&pause)).ok();
 }

@@ -247,10 +247,17 @@ impl RunDir {
         Ok(dir)
     }
 
-    /// Takes the lock if it is free. The supervisor inherits the lock, so the lock is released when the supervisor
-    /// exits.
+    /// Takes the lock unless a supervisor has it. The supervisor inherits the lock, so the lock is released when
+    /// the supervisor exits.
     pub(super) fn lock(&self) -> io::Result<Option<File>> {
-        self.try_lock(FlockOperation::NonBlockingLockExclusive)
+        loop {
+            let lock = self.try_lock(FlockOperation::NonBlockingLockExclusive)?;
+            if lock.is_some() || self.is_locked()? {
+                return Ok(lock);
+            }
+            // Another caller of `is_locked` has held the lock for a moment.
+            super::processes::pause(0);
+        }
     }
 
     /// Whether a supervisor is running or being started.
@@ -370,5 +377,18 @@ mod tests {
         assert!(held.is_some() && dir.is_locked().unwrap() && dir.lock().unwrap().is_none());
         drop(held);
         assert!(!dir.is_locked().unwrap());
+    }
+
+    #[test]
+    fn a_reader_of_the_lock_does_not_prevent_a_start() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = RunDir::new(home.path().to_owned());
+        std::thread::scope(|scope| {
+            let reader = scope.spawn(|| (0..20_000).try_for_each(|_| dir.is_locked().map(drop)));
+            while !reader.is_finished() {
+                assert!(dir.lock().unwrap().map(FileLock::from).is_some());
+            }
+            reader.join().unwrap().unwrap();
+        });
     }
 }
