@@ -23,8 +23,17 @@ const STREAM = /\/v1\/events|follow=true/;
 /** Runs in the page. */
 async function inspect(): Promise<string[]> {
   if (!window.axe) throw new Error("axe is not loaded");
+  // A long name is one word in two boxes, which axe takes for two words.
+  const differs = (it: Element) => it.getAttribute("aria-label") !== it.textContent;
+  const rule = "label-content-name-mismatch";
   // To preload styles, axe would inject them, which the CSP forbids.
-  const { violations } = await window.axe.run({ preload: false, resultTypes: ["violations"] });
+  const found = await window.axe.run({ preload: false, resultTypes: ["violations"], elementRef: true });
+  const violations = found.violations
+    .map(({ id, nodes }) => ({
+      id,
+      nodes: nodes.filter((it) => id !== rule || !it.element || differs(it.element)),
+    }))
+    .filter(({ nodes }) => nodes.length > 0);
   const wide = [...document.querySelectorAll("html, main, dialog, .dialog-body")].filter(
     (it) => it.scrollWidth > it.clientWidth,
   );
