@@ -1,14 +1,15 @@
 //! Finds the copy that a restore takes for one part of a volume. "Newest" follows the descent of the data.
 
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::transfer::{Transfer, TransferStep};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::choice::{SKEW_MAX, Wish};
 use crate::copies::{Ancestor, Copies, Position};
-use crate::holders::{holds, host, slots};
+use crate::holders::{holds, host, slots, transfers_of};
 use crate::origin::Origin;
-use crate::point::RestorePoint;
+use crate::point::{LIVE_BACKUP, RestorePoint};
 use crate::repositories::repository;
 use crate::tags;
 
@@ -176,7 +177,24 @@ impl History<'_> {
             !holds(view, volume, *node)
                 && self.is_made_by(point, *node)
                 && Some(point.time) > last.good_at
+                && !self.is_outrun(point, *node)
         })
+    }
+
+    /// Whether a move has taken the data from `node` after `point`, and so before its report. A copy gets a position
+    /// only while its node has the live data.
+    fn is_outrun(self, point: &RestorePoint, node: NodeId) -> bool {
+        let follows = |it: &Transfer| {
+            let has_switched = matches!(it.step, TransferStep::Switched { .. });
+            has_switched && it.is_move() && it.from == Some(node) && it.since >= point.time
+        };
+        // A live backup goes on reading, and misses the directory of a slot that moves by itself.
+        let may_tear = |it: &Transfer| {
+            let mut parts = it.parts.iter().filter(|part| part.volume == self.volume);
+            point.kind == LIVE_BACKUP && parts.any(|part| !part.slots.is_empty())
+        };
+        point.position.is_some()
+            && transfers_of(self.view, self.volume).any(|it| follows(it) && !may_tear(it))
     }
 
     fn absence(self) -> String {

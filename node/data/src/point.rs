@@ -8,6 +8,9 @@ use swarm_model::units::Timestamp;
 use crate::copies::Position;
 use crate::origin::Origin;
 
+/// The kind of a backup that was read while its writers ran.
+pub const LIVE_BACKUP: &str = "live backup";
+
 /// A snapshot or a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

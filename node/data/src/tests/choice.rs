@@ -3,12 +3,13 @@
 use swarm_model::backup::BackupPlan;
 use swarm_model::epoch::Epoch;
 use swarm_model::id::ObjectId;
+use swarm_model::transfer::{Transfer, TransferPart, TransferStep};
 use swarm_model::view::View;
 
 use super::{LOG, database, report};
 use crate::choice::{Wish, choose, mismatch, review};
 use crate::copies::{Ancestor, Position};
-use crate::point::{RestorePoint, RestorePoints};
+use crate::point::{LIVE_BACKUP, RestorePoint, RestorePoints};
 use crate::repositories::repository;
 use crate::sample::{VOLUME, minute, node, view};
 use crate::tags::Tags;
@@ -214,4 +215,56 @@ fn unreported_backups_of_the_last_writer_are_not_passed_over_silently() {
     });
     let chosen = taken(&view, &[&points], &Wish::default());
     assert!(chosen.unwrap_err().contains("cut off"));
+}
+
+type Change = fn(&mut Transfer, &mut RestorePoint);
+
+/// The choice after a move from node 1, whose backup `b2` is neither reported nor recorded.
+fn after_move(wish: &Wish, change: Change) -> Result<String, String> {
+    let mut view = view(&[(2, 1)]);
+    let mut points =
+        [(1, 10), (2, 30)].map(|(revision, time)| backup(&view, (VOLUME, 1), revision, time));
+    descend(&mut view, 1, &points[0], 1);
+    let mut transfer = Transfer {
+        id: ObjectId::from_raw(1),
+        from: Some(node(1)),
+        to: node(2),
+        parts: vec![TransferPart::new(VOLUME, [].into(), String::new())],
+        step: TransferStep::Switched { pending: Vec::new() },
+        since: minute(40),
+        stopped: Vec::new(),
+    };
+    change(&mut transfer, &mut points[1]);
+    view.transfers.insert(transfer.id, transfer.into());
+    taken(&view, &[&points], wish)
+}
+
+#[test]
+fn an_unreported_backup_counts_only_if_a_move_has_outrun_it() {
+    let outrun: [Change; 3] = [
+        |_, _| {},
+        |_, point| point.kind = LIVE_BACKUP.to_owned(),
+        |transfer, _| transfer.parts[0].slots = [(1, "1".to_owned())].into(),
+    ];
+    let doubtful: [Change; 7] = [
+        |transfer, _| transfer.parts[0].origin = "a backup".to_owned(),
+        |transfer, _| transfer.parts[0].volume = LOG,
+        |transfer, _| transfer.from = Some(node(3)),
+        |transfer, _| transfer.since = minute(20),
+        |transfer, _| transfer.step = TransferStep::Failed("no room".to_owned()),
+        |_, point| point.position = None,
+        |transfer, point| {
+            transfer.parts[0].slots = [(1, "1".to_owned())].into();
+            point.kind = LIVE_BACKUP.to_owned();
+        },
+    ];
+    for wish in [Wish::default(), Wish { at: Some(minute(35)), ..Wish::default() }] {
+        for (case, change) in outrun.into_iter().enumerate() {
+            assert_eq!(after_move(&wish, change).as_deref(), Ok("b2"), "case {case}");
+        }
+        for (case, change) in doubtful.into_iter().enumerate() {
+            let taken = after_move(&wish, change);
+            assert!(taken.as_ref().is_err_and(|it| it.contains("cut off")), "{case}: {taken:?}");
+        }
+    }
 }

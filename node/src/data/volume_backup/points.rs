@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_data::choice::BEFORE_MOVE;
+use swarm_data::point::LIVE_BACKUP;
 use swarm_data::tags::Tags;
 use swarm_data::{holders, repositories, targets};
 use swarm_gate::remote::backups::{RestorePoint, RestorePoints};
@@ -27,7 +28,7 @@ pub(super) fn of_backup(
     let Tags { slots, is_live, epoch, position, with, .. } = Tags::read(&backup.tags);
     RestorePoint {
         name: backup.id.chars().take(12).collect(),
-        kind: if is_live { "live backup" } else { "backup" }.to_owned(),
+        kind: if is_live { LIVE_BACKUP } else { "backup" }.to_owned(),
         time: Timestamp::from_millis(backup.time_ms),
         host: backup.host.clone(),
         slots,

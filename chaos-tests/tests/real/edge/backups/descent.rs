@@ -3,8 +3,10 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::wait_until;
 
-use super::rig::{Rig, walk};
+use super::rig::{Rig, noise, walk};
+use crate::support::LONG;
 
 #[test(needs(LONG, CONTAINERS))]
 async fn a_restore_takes_neither_rejected_nor_stale_data() -> Result<()> {
@@ -170,4 +172,27 @@ async fn the_commands_of_status_bring_the_volumes_of_a_task_together() -> Result
     rig.cluster.node(1).lose_machine()?;
     rig.ok("node rm --force $1").await?;
     follow(&rig, "restore").await
+}
+
+#[test(needs(LONG, CONTAINERS))]
+async fn a_backup_that_ends_after_a_move_is_restored() -> Result<()> {
+    let mut rig = Rig::start(2).await?;
+    rig.serve("").await?;
+    rig.protect("data", "--backup-to $S/target --backup-live --backup-rate 200k").await?;
+    let repository = rig.path("target").join(rig.repository("data").await?);
+    let count = |kind: &str| walk(&repository.join(kind)).len();
+    rig.write("db", "second").await?;
+    rig.ok(&noise("slow", 6)).await?;
+
+    let (packs, _backup) = (count("data"), rig.command("volume backup data").start()?);
+    wait_until("the backup has begun", LONG, async || (count("data") > packs).then_some(()))
+        .await?;
+    rig.ok("volume move data --to $1").await?;
+    rig.cluster.node(1).lose_machine()?;
+    ensure!(count("snapshots") == 1, "the backup has ended before the move");
+    rig.says("node ls", "Down").await?;
+    rig.until("volume backups data --format {{.Kind}}", |it| it.matches("backup").count() == 2)
+        .await?;
+    rig.ok("volume restore data --node $0").await?;
+    rig.has("db", "second").await
 }
