@@ -1,6 +1,7 @@
 //! Commands that talk to one task also accept a service that runs a single task: `web` then means `web.1`.
 
 use serde::Serialize;
+use serde::de::IgnoredAny;
 use swarm_model::task_state::ObservedState;
 use swarm_native::types::TaskEntry;
 
@@ -22,22 +23,31 @@ pub(crate) async fn open_session<B: Serialize + Sync>(
     kind: &str,
     body: &B,
 ) -> Result<Session, Failure> {
-    let path = |task: &str| format!("/v1/tasks/{}/{kind}", encode(task));
-    match client.open_session(&path(reference), &[], body).await {
-        Err(failure) if failure.is_not_found() => {
-            let task = of_service(client, reference, failure).await?;
-            client.open_session(&path(&task), &[], body).await
+    let path = |task: &str| format!("/v1/tasks/{}", encode(task));
+    let open =
+        async |task: &str| client.open_session(&format!("{}/{kind}", path(task)), &[], body).await;
+    // A session with a service's name would enter the audit log as a failure.
+    let found = client.get::<IgnoredAny>(&path(reference), &[("stale", "true")]).await;
+    let is_unknown = found.is_err_and(|failure| failure.is_not_found());
+    if is_unknown && let Some(task) = of_service(client, reference).await? {
+        return open(&task).await;
+    }
+    match open(reference).await {
+        // A role may allow lists of tasks, but no reads of single ones.
+        Err(failure) if failure.is_not_found() && !is_unknown => {
+            open(&of_service(client, reference).await?.ok_or(failure)?).await
         }
         other => other,
     }
 }
 
-/// The id of the only running task of a service. `unknown` is the error from looking up `name` as a task. That
-/// error is returned if no service has this name either.
-async fn of_service(client: &Client, name: &str, unknown: Failure) -> Result<String, Failure> {
+/// The id of the only running task of a service; `None` if no service has this name.
+async fn of_service(client: &Client, name: &str) -> Result<Option<String>, Failure> {
     let filters = filters_json(&[("service".to_owned(), name.to_owned())]).unwrap_or_default();
-    let tasks = client.get::<Vec<TaskEntry>>("/v1/tasks", &[("filters", &filters)]).await;
-    let tasks = tasks.map_err(|other| if other.is_not_found() { unknown } else { other })?;
+    let tasks = match client.get::<Vec<TaskEntry>>("/v1/tasks", &[("filters", &filters)]).await {
+        Err(failure) if failure.is_not_found() => return Ok(None),
+        tasks => tasks?,
+    };
     let runs = |entry: &&TaskEntry| {
         matches!(entry.task.status.state, ObservedState::Starting | ObservedState::Running)
     };
@@ -52,7 +62,7 @@ async fn of_service(client: &Client, name: &str, unknown: Failure) -> Result<Str
                 format!("service {name} has no running task: `swarm service ps {name}` says why");
             Err(Failure::new(Exit::Conflict, message))
         }
-        [one] => Ok(one.task.id.to_string()),
+        [one] => Ok(Some(one.task.id.to_string())),
         several => {
             let names: Vec<_> = several.iter().take(NAMED).map(|it| it.name.as_str()).collect();
             let more = if several.len() > NAMED { ", ..." } else { "" };
@@ -84,7 +94,9 @@ mod tests {
         let tasks: Vec<_> = tasks.iter().map(task).collect();
         let tasks = Value::from(tasks);
         let node = FakeNode::new(move |request| match request {
-            "POST /v1/tasks/web/exec" => json!({"Message": "no task web", "Code": "not_found"}),
+            request if request.contains(" /v1/tasks/web") => {
+                json!({"Message": "no task web", "Code": "not_found"})
+            }
             request if request.starts_with("GET /v1/tasks?") => tasks.clone(),
             _ => json!({"Message": "it was asked", "Code": "conflict"}),
         });
@@ -96,17 +108,17 @@ mod tests {
     async fn a_service_stands_for_its_only_running_task() {
         let (failure, asked) = exec(&[(1, "Failed", true), (2, "Running", true)]).await;
         assert_eq!(failure.message, "it was asked");
-        assert_eq!(asked[1], format!("POST /v1/tasks/{:025}/exec", 2));
+        assert_eq!(asked, [format!("POST /v1/tasks/{:025}/exec", 2)]);
         // The first task is being replaced.
         let (_, asked) = exec(&[(1, "Running", false), (2, "Running", true)]).await;
-        assert_eq!(asked[1], format!("POST /v1/tasks/{:025}/exec", 2));
+        assert_eq!(asked, [format!("POST /v1/tasks/{:025}/exec", 2)]);
     }
 
     #[tokio::test]
     async fn no_running_task_or_several_are_an_error() {
         let (failure, asked) =
             exec(&[(1, "Running", true), (2, "Running", true), (3, "Complete", true)]).await;
-        assert_eq!((failure.exit, asked.len()), (Exit::Ambiguous, 1));
+        assert_eq!((failure.exit, asked.len()), (Exit::Ambiguous, 0));
         assert!(failure.message.ends_with("name one (web.1, web.2)"), "{failure}");
         let (failure, _) = exec(&[(1, "Failed", true)]).await;
         assert_eq!(failure.exit, Exit::Conflict);
