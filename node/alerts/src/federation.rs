@@ -12,7 +12,7 @@ use swarm_model::ordering::OrderBy as _;
 
 use crate::advice::{Advice, Verb};
 use crate::policy::Policy;
-use crate::problem::{self, CLUSTER};
+use crate::problem::{self, CLUSTER, qualified};
 
 /// The number of sites that a problem names.
 const NAMED_MAX: usize = 5;
@@ -86,7 +86,7 @@ pub struct Told<'a> {
 pub fn group(problem: &AlertProblem) -> String {
     let object = match (problem.target, &problem.namespace) {
         (AlertTarget::Cluster | AlertTarget::Node(_), _) | (_, None) => problem.part.clone(),
-        (_, Some(namespace)) => problem::qualified(namespace, &problem.name),
+        (_, Some(namespace)) => qualified(namespace, &problem.name),
     };
     format!("{} {object}", problem.key().1.name())
 }
@@ -133,7 +133,7 @@ pub fn hub_restored(fleets: usize) -> Option<AlertProblem> {
 /// The problem of a hub whose rollout has halted.
 pub fn rollout_halted(namespace: &Namespace, fleet: &str, cause: &str) -> AlertProblem {
     let texts: [&str; _] = [
-        &format!("The rollout of fleet {fleet} has halted"),
+        &format!("The rollout of fleet {} has halted", qualified(namespace, fleet)),
         cause,
         "Deploy a corrected release, roll back, or resume.",
     ];
@@ -143,7 +143,7 @@ pub fn rollout_halted(namespace: &Namespace, fleet: &str, cause: &str) -> AlertP
 /// The problem of a fleet whose services are not healthy on some sites.
 pub fn fleet_unhealthy(namespace: &Namespace, fleet: &str, cause: &str) -> AlertProblem {
     let texts: [&str; _] = [
-        &format!("Fleet {fleet} is not healthy"),
+        &format!("Fleet {} is not healthy", qualified(namespace, fleet)),
         cause,
         "Look at the services with `swarm --site SITE`, or roll back.",
     ];
@@ -153,7 +153,7 @@ pub fn fleet_unhealthy(namespace: &Namespace, fleet: &str, cause: &str) -> Alert
 /// The problem of a fleet that runs nowhere.
 pub fn fleet_empty(namespace: &Namespace, fleet: &str) -> AlertProblem {
     let texts: [&str; _] = [
-        &format!("Fleet {fleet} runs on no site"),
+        &format!("Fleet {} runs on no site", qualified(namespace, fleet)),
         "no approved site matches its selector",
         "Correct its --sites or the labels of the sites, or remove the fleet.",
     ];
@@ -168,7 +168,10 @@ pub fn release_failed(
     cause: &str,
 ) -> AlertProblem {
     let texts: [&str; _] = [
-        &format!("Release {number} of fleet {fleet} has failed on this site"),
+        &format!(
+            "Release {number} of fleet {} has failed on this site",
+            qualified(namespace, fleet)
+        ),
         cause,
         "Deploy a corrected release on the hub. The site keeps its previous release, if it has one.",
     ];

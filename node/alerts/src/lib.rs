@@ -40,7 +40,7 @@ pub use machine::{Disk, MachineFacts, Obstacle, StoredCertificate, machine_probl
 pub use mail::Addresses;
 pub use nodes::Announcements;
 pub use policy::{Policy, RuleSettings, condition};
-pub use problem::{no_quorum, one_line};
+pub use problem::{no_quorum, one_line, qualified};
 pub use service::shortage;
 pub use starts::Starts;
 pub use survey::Survey;

@@ -50,7 +50,7 @@ pub(crate) fn new(
 }
 
 /// The name of an object, with its namespace unless that is the default one.
-pub(crate) fn qualified(namespace: &Namespace, name: &str) -> String {
+pub fn qualified(namespace: &Namespace, name: &str) -> String {
     if namespace.is_default() { name.to_owned() } else { format!("{namespace}/{name}") }
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn of_plan(
         true => (&*last, if is_dump { step } else { ASK_ADMINISTRATOR }),
         false => (cause, step),
     };
-    let summary = format!("The backup of {kind} {name} {state}");
+    let summary = format!("The backup of {kind} {} {state}", qualified(namespace, &name));
     let advice = Verb::BackUpVolume.within(namespace, &name);
     Some(new(rule, (AlertTarget::Volume(id), &name), [&summary, cause, step], advice))
 }

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarm_alerts::Policy;
 use swarm_alerts::federation::{self as problems, Told};
+use swarm_alerts::{Policy, qualified};
 use swarm_fleet::agent::Installed;
 use swarm_fleet::{FleetId, FleetPhase, LOCAL, Reports as _, SiteAdmission, SiteProblem, Stage};
 use swarm_gate::alerts::source::FindProblems;
@@ -123,7 +123,11 @@ fn told_by_sites(fed: &Federation) -> Vec<AlertProblem> {
         let failed = failed.map(|it| SiteProblem {
             group: format!("release {}", it.fleet),
             critical: false,
-            summary: format!("Release {} of fleet {} has failed", it.number, it.fleet.name),
+            summary: format!(
+                "Release {} of fleet {} has failed",
+                it.number,
+                qualified(&it.fleet.namespace, it.fleet.name.as_str())
+            ),
             cause: it.message.clone(),
         });
         all.extend(
