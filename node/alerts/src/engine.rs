@@ -18,6 +18,9 @@ use swarm_model::units::{Timestamp, millis};
 use crate::policy::Policy;
 use crate::problem::{one_line, qualified};
 
+/// Precedes the services that the stored alert of a lost node names.
+const AFFECTED: &str = "; affected: ";
+
 /// The number of transitions in one command.
 const CHANGES_MAX: usize = 200;
 /// The number of alerts that one message lists, and that it counts.
@@ -164,9 +167,17 @@ fn has_spread(old: &Alert, new: &AlertProblem, now: Timestamp) -> bool {
     new.sites > old.problem.sites && (new.sites / 2 >= old.problem.sites || is_old)
 }
 
+/// `problem` as a reader of only some namespaces may see it; `None` if it is no matter of all users. Other problems
+/// of a node can name any task or path.
+pub fn for_everyone(problem: &AlertProblem) -> Option<AlertProblem> {
+    let cause = problem.cause.split_once(AFFECTED).map_or(&*problem.cause, |(own, _)| own);
+    [AlertRule::NoQuorum, AlertRule::NodeDown]
+        .contains(&problem.rule)
+        .then(|| AlertProblem { cause: cause.to_owned(), ..problem.clone() })
+}
+
 /// Names the services that get no alert of their own because of `cause`.
 fn name_affected(cause: &mut AlertProblem, all: &[AlertProblem]) {
-    const AFFECTED: &str = "; affected: ";
     let name = |it: &AlertProblem| {
         it.target.service().and(Some(qualified(it.namespace.as_ref()?, &it.name)))
     };

@@ -32,7 +32,7 @@ mod text;
 
 pub use absence::{Absence, Absences};
 pub use advice::{Advice, Verb};
-pub use engine::Engine;
+pub use engine::{Engine, for_everyone};
 pub use entry::{AlertEntry, AlertState, entries};
 pub use fault::Fault;
 pub use format::{Post, post};

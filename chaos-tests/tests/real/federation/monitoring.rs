@@ -137,6 +137,35 @@ async fn a_hub_with_rights_in_its_tenants_hears_nothing_of_the_sites_own_service
     site.shows("swarm alert ls | grep private", "firing").await.map(drop)
 }
 
+#[test(needs(SITE, NFT))]
+async fn a_hub_with_rights_in_its_tenants_hears_of_a_lost_node_and_a_lost_quorum() -> Result<()> {
+    let lab = Lab::start(1, 0).await?;
+    let (hub, mut site) = (&lab.hub, lab.cluster("berlin", 3, 0).await?);
+    lab.join(&site, "kind=store", "--rights admin").await?;
+    let ids = site.cluster.ids().await;
+    let leader = site.run("swarm status --format '{{.Info.Leader}}'").await?;
+    ensure!(leader.trim() == ids[0].to_string(), "the founder does not lead: {leader}");
+    site.run(&format!(
+        "swarm alert settings --group 1s
+        for rule in node-down no-quorum; do swarm alert rule set $rule --for 3s; done
+        swarm service create --name private --update-monitor 100ms --constraint node.id=={} \
+            --runtime process sleep 9999",
+        ids[2]
+    ))
+    .await?;
+
+    site.cluster.node(2).lose_machine()?;
+    hub.shows("swarm alert ls | grep 'is down'", "affected: private").await?;
+    site.run("swarm hub update --rights tenants").await?;
+    hub.shows("swarm alert ls | grep -v private", "is down").await?;
+
+    site.cluster.node(1).lose_machine()?;
+    hub.shows("swarm alert ls | grep 'Site berlin'", "has no quorum").await?;
+    hub.shows("swarm site ls | grep 'berlin.*degraded'", "1/3").await?;
+    site.restart().await?;
+    hub.shows("swarm alert ls | grep quorum | grep -vc Ended || true", "0\n").await.map(drop)
+}
+
 async fn bad_release(lab: &Lab, site: &Place) -> Result<()> {
     const POS: &str = r#"{namespace="default",fleet="pos""#;
     let hub = &lab.hub;

@@ -118,6 +118,10 @@ async fn drive(jobs: &Jobs<'_>) {
     loop {
         if let Err(error) = driver.turn().await {
             tracing::debug!(%error, "cannot store the state of the site's agent");
+            // The cause may be a lost quorum, which the hub has to hear of.
+            jobs.control.summary.send_modify(|last| {
+                *last = last.take().map(|it| facts::with_problems(jobs.fed, &host.view(), it));
+            });
             sleep(PAUSE_APPLYING).await;
             continue;
         }
@@ -234,8 +238,7 @@ impl Driver<'_> {
                 report.message.clone_from(what);
             }
         }
-        summary.problems = facts::problems(jobs.fed, &view, &summary.fleets);
-        jobs.control.summary.send_replace(Some(summary.bounded()));
+        jobs.control.summary.send_replace(Some(facts::with_problems(jobs.fed, &view, summary)));
         Ok(())
     }
 

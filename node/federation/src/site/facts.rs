@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use swarm_fleet::{FleetReport, SiteFacts, SiteProblem};
+use swarm_fleet::{FleetReport, SiteFacts, SiteProblem, Summary};
+use swarm_gate::alerts::quorum;
 use swarm_model::access::hub::{HubRights, HubTerms};
 use swarm_model::alert::{AlertProblem, AlertRule, AlertSeverity};
-use swarm_model::namespace::Namespace;
 use swarm_model::node::Reachability;
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::view::View;
 
 use super::records;
 use crate::federation::Federation;
+
+const NO_QUORUM: &str = "the site has no quorum";
 
 pub(super) fn count(items: impl Iterator) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
@@ -47,16 +49,38 @@ pub(super) fn of(view: &View) -> SiteFacts {
     facts
 }
 
-/// Whether a hub with `terms` may learn of a problem. With the rights `tenants`, it reads only the state of nodes
-/// and its own tenants. Other problems of a node can name any task or path.
-fn is_for_hub(terms: &HubTerms, view: &View, rule: AlertRule, place: Option<&Namespace>) -> bool {
-    terms.rights != HubRights::Tenants
-        || rule == AlertRule::NodeDown
-        || place.is_some_and(|it| terms.mark(view, it).is_some())
+/// `problem` as a hub may learn it. With the rights `tenants`, it reads only the state of nodes and its own tenants.
+fn for_hub(terms: Option<&HubTerms>, view: &View, problem: &AlertProblem) -> Option<AlertProblem> {
+    let is_readable = terms.is_none_or(|terms| {
+        terms.rights != HubRights::Tenants
+            || problem.namespace.as_ref().is_some_and(|it| terms.mark(view, it).is_some())
+    });
+    if is_readable { Some(problem.clone()) } else { swarm_alerts::for_everyone(problem) }
+}
+
+/// `summary` with the present problems, ready to be sent. A leader keeps its link after it has lost the quorum, but
+/// its view no longer changes.
+pub(super) fn with_problems(fed: &Federation, view: &View, mut summary: Summary) -> Summary {
+    let node = &**fed.host().backend();
+    summary.notes.retain(|it| it != NO_QUORUM);
+    if quorum::lost_for(node).is_some() {
+        summary.notes.insert(0, NO_QUORUM.to_owned());
+        let heard = node.heard();
+        let reached = view.nodes.keys().filter(|id| **id == node.node_id() || heard.contains(id));
+        summary.facts.nodes_ready = count(reached);
+    }
+    let outage = quorum::lasting(node, view);
+    summary.problems = problems(fed, view, outage.as_ref(), &summary.fleets);
+    summary.bounded()
 }
 
 /// The alerts of this site, worst first. The hub learns of failed releases and unhealthy fleets from `fleets`.
-pub(super) fn problems(fed: &Federation, view: &View, fleets: &[FleetReport]) -> Vec<SiteProblem> {
+fn problems(
+    fed: &Federation,
+    view: &View,
+    outage: Option<&AlertProblem>,
+    fleets: &[FleetReport],
+) -> Vec<SiteProblem> {
     let Some(source) = fed.host().backend().problem_source() else { return Vec::new() };
     let is_covered = |problem: &AlertProblem| {
         let service = problem.target.service().and_then(|id| view.services.get(&id));
@@ -68,17 +92,16 @@ pub(super) fn problems(fed: &Federation, view: &View, fleets: &[FleetReport]) ->
         let mut homes = covering.filter_map(|it| records::home(view, &it.fleet));
         homes.any(|it| it.has(&spec.namespace, &spec.owner))
     };
-    let mut lasting = source.lasting(&view.alerts, fed.host().now());
-    if let Some(terms) = HubTerms::of(view) {
-        lasting.retain(|it| is_for_hub(&terms, view, it.rule, it.namespace.as_ref()));
-    }
-    let mut all =
-        Vec::from_iter(lasting.into_iter().filter(|it| !is_covered(it)).map(|it| SiteProblem {
-            group: swarm_alerts::federation::group(it),
-            critical: it.rule.severity() == AlertSeverity::Critical,
-            summary: it.summary.clone(),
-            cause: it.cause.clone(),
-        }));
+    let terms = HubTerms::of(view);
+    let lasting = outage.into_iter().chain(source.lasting(&view.alerts, fed.host().now()));
+    let told =
+        lasting.filter(|it| !is_covered(it)).filter_map(|it| for_hub(terms.as_ref(), view, it));
+    let mut all = Vec::from_iter(told.map(|it| SiteProblem {
+        group: swarm_alerts::federation::group(&it),
+        critical: it.rule.severity() == AlertSeverity::Critical,
+        summary: it.summary,
+        cause: it.cause,
+    }));
     all.order_by_key(|it| !it.critical);
     all
 }

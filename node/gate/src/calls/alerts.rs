@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use futures::future::{Shared, join_all};
 use swarm_access::resources::{ALERTS, GET, LIST, LOGS};
 use swarm_access::{Action, Selection};
-use swarm_alerts::{AlertEntry, AlertState, Announcements, Survey, entries};
+use swarm_alerts::{AlertEntry, AlertState, Announcements, Survey, entries, for_everyone};
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget, Alerts};
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::units::{Timestamp, millis};
@@ -82,11 +82,10 @@ impl Pass {
                         && (*self.selection() == Selection::All
                             || self.selection().namespace() == problem.namespace)
                 }
-                // The stored alert of a node names services of all namespaces.
                 AlertTarget::Cluster | AlertTarget::Node(_) if problem.namespace.is_none() => {
                     sees_all
                         || *state <= AlertState::Firing
-                            && [AlertRule::NoQuorum, AlertRule::NodeDown].contains(&problem.rule)
+                            && for_everyone(problem).map(|shown| *problem = shown).is_some()
                 }
                 AlertTarget::Cluster
                 | AlertTarget::Node(_)
