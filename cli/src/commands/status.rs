@@ -183,8 +183,12 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
         .chain(risks(&status.risks));
     for (name, value) in facts.into_iter().chain(findings) {
         // Writing to a `String` cannot fail.
-        let _infallible =
-            writeln!(text, "{:<13}{}", format!("{name}:"), one_line(&advice::direct(&value)));
+        let _infallible = writeln!(
+            text,
+            "{:<13}{}",
+            format!("{name}:"),
+            one_line(&advice::direct_to_site(&value))
+        );
     }
     let replica = |replica: &swarm_native::types::ReplicaStatus| {
         vec![

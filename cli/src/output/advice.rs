@@ -61,11 +61,19 @@ pub(crate) fn direct(text: &str) -> String {
     GIVEN.get().map_or_else(|| text.to_owned(), |it| it.direct(text))
 }
 
+/// Like [`direct`], for a text about several namespaces. A command without `-n` is for the default one there.
+pub(crate) fn direct_to_site(text: &str) -> String {
+    site().direct(text)
+}
+
 /// The command of a problem, which has its namespace already.
 pub(crate) fn command(line: &str) -> String {
-    let place = Place { site: GIVEN.get().and_then(|it| it.site.clone()), namespace: None };
     line.strip_prefix("swarm ")
-        .map_or_else(|| line.to_owned(), |it| format!("swarm {}{it}", place.missing(it)))
+        .map_or_else(|| line.to_owned(), |it| format!("swarm {}{it}", site().missing(it)))
+}
+
+fn site() -> Place {
+    Place { site: GIVEN.get().and_then(|it| it.site.clone()), namespace: None }
 }
 
 #[cfg(test)]

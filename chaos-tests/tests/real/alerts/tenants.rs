@@ -58,3 +58,27 @@ async fn a_tenants_channel_gets_its_alerts_and_reaches_only_outside_addresses() 
     ensure!(!told.contains("private") && !told.contains("closed"), "{told}");
     Ok(())
 }
+
+#[test(needs(SITE, NFT))]
+async fn status_and_doctor_show_the_problems_of_all_namespaces() -> Result<()> {
+    let lab = Lab::start(1, 0).await?;
+    let node = &lab.hub;
+    node.image("app:1", "exec /bin/busybox sleep 9999", 0).await?;
+    node.run(
+        "swarm namespace create shop; swarm image save app:1 >app.tar; swarm -n shop image load <app.tar
+        swarm -n shop service create --name db --update-monitor 100ms -v data:/data app:1 /bin/app
+        swarm service create --name own --update-monitor 100ms -v data:/data app:1 /bin/app
+        swarm volume update --all --backup-to $PWD/missing",
+    )
+    .await?;
+    let problem = "The backup of volume shop/data has a problem";
+    for command in ["alert ls", "status", "doctor", "-n default status"] {
+        node.shows(&format!("swarm {command} || true"), problem).await?;
+    }
+    node.shows("swarm status", "no backup of volume data, volume data (-n shop)").await?;
+    let narrow = node.run("swarm -n default alert ls").await?;
+    ensure!(!narrow.contains("shop/data"), "{narrow}");
+
+    node.run("swarm volume update --all --backup-off").await?;
+    node.shows("swarm -n shop status", "`swarm volume update --all --backup-to").await.map(drop)
+}

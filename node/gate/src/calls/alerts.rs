@@ -50,14 +50,14 @@ impl Pass {
 
     /// The current problems and the stored alerts, as far as the request sees them.
     pub async fn alerts(&self, tasks: &TaskGroup) -> Vec<AlertEntry> {
-        let mut all = self.visible_alerts();
+        let mut all = self.visible_alerts(self.selection());
         self.add_last_lines(&self.view(), &mut all, tasks).await;
         all
     }
 
-    /// The current problems that the caller may list, whatever the route. Asks no other node.
+    /// The current problems that the caller may list, whatever the route and its namespace. Asks no other node.
     pub fn problems(&self) -> Vec<AlertEntry> {
-        let mut all = self.visible_alerts();
+        let mut all = self.visible_alerts(&Selection::All);
         all.retain(|it| {
             let action = Action::new(LIST, ALERTS, it.problem.namespace.as_ref());
             it.state <= AlertState::Firing && self.rights().allows(&action)
@@ -65,7 +65,7 @@ impl Pass {
         all
     }
 
-    fn visible_alerts(&self) -> Vec<AlertEntry> {
+    fn visible_alerts(&self, selection: &Selection) -> Vec<AlertEntry> {
         let (mut all, view, sees_all) = (self.all_alerts(), self.view(), self.sees_all_alerts());
         all.retain_mut(|AlertEntry { problem, state, .. }| {
             if !self.reads_logs(problem) {
@@ -79,8 +79,8 @@ impl Pass {
                 // The namespace of a removed service may have gone to another tenant.
                 AlertTarget::Service(_) => {
                     sees_all
-                        && (*self.selection() == Selection::All
-                            || self.selection().namespace() == problem.namespace)
+                        && (*selection == Selection::All
+                            || selection.namespace() == problem.namespace)
                 }
                 AlertTarget::Cluster | AlertTarget::Node(_) if problem.namespace.is_none() => {
                     sees_all
@@ -93,8 +93,8 @@ impl Pass {
                 | AlertTarget::Volume(_) => {
                     let action = Action::new(LIST, ALERTS, problem.namespace.as_ref());
                     (sees_all || *state <= AlertState::Firing && self.rights().allows(&action))
-                        && (*self.selection() == Selection::All
-                            || self.selection().namespace() == problem.namespace)
+                        && (*selection == Selection::All
+                            || selection.namespace() == problem.namespace)
                 }
             }
         });

@@ -51,6 +51,15 @@ fn stranded(view: &View, id: ObjectId, node: NodeId) -> Option<String> {
     })
 }
 
+/// The name of a volume or folder, with the option for its namespace.
+fn placed_title(view: &View, id: ObjectId) -> String {
+    let title = holders::title(view, id);
+    match holders::namespace(view, id).filter(|it| !it.is_default()) {
+        Some(namespace) => format!("{title} (-n {namespace})"),
+        None => title.to_string(),
+    }
+}
+
 fn without_backup(view: &View) -> Vec<Risk> {
     let is_unsaved = |id| view.backups.get(&id).is_none_or(|plan| plan.is_read_only);
     let volumes = view.objects_of(Kind::Volume).filter(|it| {
@@ -59,10 +68,7 @@ fn without_backup(view: &View) -> Vec<Risk> {
             && !defaults::rule(view, it.id, None).is_off
             && volume_users::services(view, it.id).next().is_some()
     });
-    let volumes = volumes.map(|it| match it.spec.namespace() {
-        namespace if namespace.is_default() => format!("volume {}", it.spec.name()),
-        namespace => format!("volume {} (-n {namespace})", it.spec.name()),
-    });
+    let volumes = volumes.map(|it| placed_title(view, it.id));
     let folders = folders::all(view)
         .into_iter()
         .filter(|(id, it)| is_unsaved(*id) && !defaults::rule(view, *id, Some(it)).is_off);
@@ -77,7 +83,7 @@ fn without_backup(view: &View) -> Vec<Risk> {
         let found = standing(view, **id, plan);
         holders::namespace(view, **id).is_some() && found.good_at.is_none() && found.error.is_some()
     });
-    let failing = failing.map(|(id, _)| holders::title(view, *id).to_string());
+    let failing = failing.map(|(id, _)| placed_title(view, *id));
     let kinds = [
         (BTreeSet::from_iter(failing), "the target has failed so far, and the alerts say why"),
         (
