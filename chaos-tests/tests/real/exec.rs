@@ -312,12 +312,15 @@ async fn a_terminal_that_is_resized_while_the_session_opens_gets_the_new_size() 
     command.args(["exec", "-t", "web.1", "sh", "-c", script]);
     let mut child = command.stdin(slave).kill_on_drop(true).spawn()?;
     let pid = i32::try_from(child.id().context("the client has ended")?)?;
-    let (mut client, _) = tokio::time::timeout(SOON, slow.accept()).await??;
+    let (lookup, _) = tokio::time::timeout(SOON, slow.accept()).await??;
     resize(&master, 40, 120)?;
     processes::signal(pid, rustix::process::Signal::WINCH)?;
-    let mut node = UnixStream::connect(cluster.nodes()[0].socket()).await?;
-    let session =
-        async { tokio::join!(child.wait(), copy_bidirectional(&mut client, &mut node)).0 };
+    let relay = async |mut client: UnixStream| {
+        let mut node = UnixStream::connect(cluster.nodes()[0].socket()).await?;
+        copy_bidirectional(&mut client, &mut node).await
+    };
+    let stream = async { relay(slow.accept().await?.0).await };
+    let session = async { tokio::join!(child.wait(), relay(lookup), stream).0 };
     let status = tokio::time::timeout(SOON, session).await.context("the size stays")??;
     ensure!(status.success(), "the client ended with {status}");
     Ok(())
