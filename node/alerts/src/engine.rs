@@ -167,8 +167,8 @@ fn has_spread(old: &Alert, new: &AlertProblem, now: Timestamp) -> bool {
     new.sites > old.problem.sites && (new.sites / 2 >= old.problem.sites || is_old)
 }
 
-/// `problem` as a reader of only some namespaces may see it; `None` if it is no matter of all users. Other problems
-/// of a node can name any task or path.
+/// `problem` as a reader of only some namespaces may see it; `None` unless it concerns all users.
+/// Other problems of a node can name any task or path.
 pub fn for_everyone(problem: &AlertProblem) -> Option<AlertProblem> {
     let cause = problem.cause.split_once(AFFECTED).map_or(&*problem.cause, |(own, _)| own);
     [AlertRule::NoQuorum, AlertRule::NodeDown]

@@ -181,8 +181,8 @@ impl History<'_> {
         })
     }
 
-    /// Whether a move has taken the data from `node` after `point`, and so before its report. A copy gets a position
-    /// only while its node has the live data.
+    /// Whether a move has taken the data from `node` after `point`, and so before its report. A copy gets
+    /// a position only while its node has the live data.
     fn is_outrun(self, point: &RestorePoint, node: NodeId) -> bool {
         let follows = |it: &Transfer| {
             let has_switched = matches!(it.step, TransferStep::Switched { .. });

@@ -49,7 +49,7 @@ pub(super) fn of(view: &View) -> SiteFacts {
     facts
 }
 
-/// `problem` as a hub may learn it. With the rights `tenants`, it reads only the state of nodes and its own tenants.
+/// `problem` as a hub may learn it. The rights `tenants` cover only the state of nodes and its own tenants.
 fn for_hub(terms: Option<&HubTerms>, view: &View, problem: &AlertProblem) -> Option<AlertProblem> {
     let is_readable = terms.is_none_or(|terms| {
         terms.rights != HubRights::Tenants
@@ -58,8 +58,8 @@ fn for_hub(terms: Option<&HubTerms>, view: &View, problem: &AlertProblem) -> Opt
     if is_readable { Some(problem.clone()) } else { swarm_alerts::for_everyone(problem) }
 }
 
-/// `summary` with the present problems, ready to be sent. A leader keeps its link after it has lost the quorum, but
-/// its view no longer changes.
+/// `summary` with the present problems, ready to be sent. A leader keeps its link after it has lost the
+/// quorum, but its view no longer changes.
 pub(super) fn with_problems(fed: &Federation, view: &View, mut summary: Summary) -> Summary {
     let node = &**fed.host().backend();
     summary.notes.retain(|it| it != NO_QUORUM);

@@ -33,8 +33,8 @@ pub fn lost_for(node: &dyn Backend) -> Option<Duration> {
     node.consensus().leader_silent.filter(|it| *it > node.timing().stretch(SILENCE))
 }
 
-/// The problem of `node` once it has lacked a quorum for the rule's delay, unless it is silenced. The table of alerts
-/// cannot store it.
+/// The problem of `node` once it has lacked a quorum for the rule's delay, unless it is silenced. The table
+/// of alerts cannot store it.
 pub fn lasting(node: &dyn Backend, view: &View) -> Option<AlertProblem> {
     let policy = Policy(&view.alerts);
     lost_for(node).filter(|it| *it >= policy.rule(AlertRule::NoQuorum, None).delay)?;
