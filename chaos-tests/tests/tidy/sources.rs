@@ -19,6 +19,7 @@ const OWNED: [(&[&str], &[&str]); 10] = [
             "net/src/",
             "net/link/src/",
             "net/web/src/",
+            "node/ingress/",
             "node/images/src/registry/tls_tests.rs",
             "chaos-tests/tests/real/",
         ],
@@ -59,7 +60,10 @@ const OWNED: [(&[&str], &[&str]); 10] = [
     ),
     (&["clap::", "indicatif::", "comfy_table::"], &["cli/", "chaos-tests/", "testing/"]),
     (&["println!", "print!", "eprintln!", "eprint!"], &["cli/src/", "cli/build.rs"]),
-    (&["tokio::spawn", "JoinSet::new"], &["net/src/task.rs"]),
+    (
+        &["tokio::spawn", "JoinSet::new", "spawn_local"],
+        &["net/src/task.rs", "node/ingress/src/scope.rs"],
+    ),
 ];
 
 /// Technologies that tests, examples and benchmarks may use as well: printing, starting processes and spawning
