@@ -1,23 +1,94 @@
-//! Responses, the proxy's own answers, and the silence of a request.
+//! Bodies in both directions, the proxy's own answers, and the silence of a request.
 
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http::StatusCode;
 use http_body_util::{BodyExt as _, Full};
+use hyper::body::{Frame, Incoming, SizeHint};
 use tokio::time::{Instant, sleep_until};
 
-use crate::memory::Account;
+use crate::http2::Inbox;
+use crate::memory::{Account, Charge};
 
 /// How much longer than its requests a connection lives, so that their errors reach the client.
 const GRACE: Duration = Duration::from_secs(1);
 
 pub(crate) type Body = Pin<Box<dyn hyper::body::Body<Data = Bytes, Error = Failure>>>;
 pub(crate) type Response = http::Response<Body>;
+
+/// The body of a client's request or of a task's response.
+pub(crate) enum Received {
+    Http1(Incoming),
+    Http2(Inbox),
+}
+
+impl hyper::body::Body for Received {
+    type Data = Bytes;
+    type Error = Box<dyn std::error::Error>;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        match self.get_mut() {
+            Self::Http1(body) => Pin::new(body).poll_frame(context).map_err(Into::into),
+            Self::Http2(body) => body.poll_frame(context).map_err(Into::into),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Http1(body) => body.is_end_stream(),
+            Self::Http2(body) => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Http1(body) => body.size_hint(),
+            Self::Http2(body) => body.size_hint(),
+        }
+    }
+}
+
+/// Bytes on their way to a socket. Those of a response keep its connection from counting as idle.
+#[derive(Default)]
+pub(crate) struct Part {
+    pub(crate) bytes: Bytes,
+    pub(crate) charge: Option<Rc<Charge>>,
+}
+
+impl Part {
+    pub(crate) fn split_to(&mut self, length: usize) -> Self {
+        Self { bytes: self.bytes.split_to(length), charge: self.charge.clone() }
+    }
+}
+
+impl From<Bytes> for Part {
+    fn from(bytes: Bytes) -> Self {
+        Self { bytes, charge: None }
+    }
+}
+
+impl Buf for Part {
+    fn remaining(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    fn advance(&mut self, length: usize) {
+        self.bytes.advance(length);
+    }
+}
 
 /// Why a request gets no response from a task, or only a part of it.
 #[derive(Debug, Clone, thiserror::Error)]

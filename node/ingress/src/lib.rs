@@ -1,14 +1,16 @@
 //! The HTTP proxy of one node.
 //!
 //! A [`Proxy`] serves the routes and certificates of a [`Table`](table::Table) on listening sockets. It runs on
-//! one thread, so its limits are exact and a request takes no lock. This crate does not know the cluster, and
+//! one thread, so a request takes no lock. This crate does not know the cluster, and
 //! does not obtain certificates. See docs/design/ingress.md.
 
 mod body;
+mod bounds;
 mod client;
 mod error;
 mod filters;
 mod headers;
+mod http2;
 mod matcher;
 mod memory;
 mod proxy;

@@ -1,6 +1,6 @@
 //! The conditions of one route, and the rewriting of the paths that meet them.
 
-use http::{HeaderMap, HeaderName, Method};
+use http::{HeaderMap, HeaderName, Method, StatusCode};
 use regex_lite::{Regex, RegexBuilder};
 use swarm_model::percent;
 
@@ -10,7 +10,9 @@ use crate::rule::{Match, Path, Rewrite};
 use crate::url;
 
 /// Maximum size of a compiled pattern. Matching takes time in proportion to it, on the thread of all routes.
-const PATTERN_BYTES: usize = 16 << 10;
+const PATTERN_BYTES: usize = 8 << 10;
+/// Maximum number of groups in a pattern. Each multiplies the memory of a match.
+const GROUPS_MAX: usize = 9;
 
 /// The parts of a request that routes match.
 #[derive(Clone, Copy)]
@@ -34,10 +36,13 @@ enum PathMatcher {
     Prefix(String),
     Exact(String),
     Pattern(Regex),
+    /// Stands for a path that cannot be read.
+    All,
 }
 
 impl Matcher {
     pub(crate) fn new(source: &Match) -> Result<Self, Error> {
+        crate::bounds::check_match(source)?;
         let method = source.method.as_ref().map(|method| {
             let parsed = method.to_ascii_uppercase().parse();
             parsed.map_err(|error| Error::invalid("the method", method, error))
@@ -56,14 +61,14 @@ impl Matcher {
 
     /// Takes at least the requests that a faulty match was meant for: its path, or else its whole host.
     pub(crate) fn for_fault(source: &Match) -> Self {
-        let all = || PathMatcher::Pattern(Regex::new("").expect("is a pattern"));
-        let path = PathMatcher::new(&source.path).unwrap_or_else(|_| all());
+        let path = PathMatcher::new(&source.path).unwrap_or(PathMatcher::All);
         Self { source: source.clone(), path, method: None, headers: Vec::new() }
     }
 
     pub(crate) fn rank(&self) -> impl Ord + use<> {
         let path = match (&self.path, &self.source.path) {
-            (PathMatcher::Exact(_), _) => usize::MAX,
+            (PathMatcher::All, _) => usize::MAX,
+            (PathMatcher::Exact(_), _) => usize::MAX - 1,
             (PathMatcher::Prefix(prefix), _) => prefix.len(),
             (_, Path::Pattern(text) | Path::Prefix(text) | Path::Exact(text)) => text.len(),
         };
@@ -103,6 +108,9 @@ impl Matcher {
                 let mut parts = template.split('$');
                 let mut new = parts.next().unwrap_or_default().to_owned();
                 for part in parts {
+                    if new.len() > url::PATH_MAX {
+                        break;
+                    }
                     match part.chars().next().and_then(|first| first.to_digit(10)) {
                         Some(digit) => new.extend([group(digit).unwrap_or_default(), &part[1..]]),
                         None => new.extend(["$", part]),
@@ -112,6 +120,12 @@ impl Matcher {
             }
             (Rewrite::Whole(whole), _) => whole.clone(),
         };
+        if new.len() > url::PATH_MAX {
+            return Err(Failure::new(
+                StatusCode::URI_TOO_LONG,
+                "the new path is longer than 8 KiB",
+            ));
+        }
         let new = format!("/{new}");
         let normal = url::spelling(&new).filter(|new| url::misreadings(new).is_some());
         let normal = normal.filter(|new| !url::has_dot_segment(new));
@@ -123,14 +137,19 @@ impl Matcher {
 impl PathMatcher {
     fn new(source: &Path) -> Result<Self, Error> {
         let normal = |text: &str| {
-            let normal =
-                url::path(text).filter(|path| !path.contains([';']) && !path.contains("%2F"));
-            let reason = "it must begin with /, and have no ; and no %2F";
+            let is_plain =
+                |path: &str| url::misreadings(path).is_some_and(|others| others.is_empty());
+            let normal = url::path(text).filter(|path| is_plain(path));
+            let reason = "it must begin with /, and have no ; and no encoded punctuation like %2F";
             normal.map(String::from).ok_or_else(|| Error::invalid("the path", text, reason))
         };
         Ok(match source {
             Path::Prefix(prefix) => Self::Prefix(normal(prefix)?.trim_end_matches('/').to_owned()),
             Path::Exact(path) => Self::Exact(normal(path)?),
+            Path::Pattern(pattern) if !pattern.bytes().all(|byte| byte.is_ascii_graphic()) => {
+                let reason = "it sees the encoded path, so write a space as %20 and é as %C3%A9";
+                return Err(Error::invalid("the pattern", pattern, reason));
+            }
             Path::Pattern(pattern) => {
                 let compile = |text: &str| {
                     let built = RegexBuilder::new(text)
@@ -140,7 +159,14 @@ impl PathMatcher {
                     built.map_err(|error| Error::invalid("the pattern", pattern, error))
                 };
                 // By itself first, so that a stray parenthesis cannot end the anchor's group.
-                Self::Pattern(compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})")))?)
+                if compile(pattern)?.captures_len() > GROUPS_MAX + 1 {
+                    return Err(Error::invalid(
+                        "the pattern",
+                        pattern,
+                        format!("it has more than {GROUPS_MAX} groups"),
+                    ));
+                }
+                Self::Pattern(compile(&format!("^(?:{pattern})"))?)
             }
         })
     }
@@ -151,6 +177,7 @@ impl PathMatcher {
             Self::Prefix(prefix) => {
                 path.strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
             }
+            Self::All => Some(path),
             Self::Exact(exact) => (path == exact).then_some(""),
             Self::Pattern(pattern) => pattern.find(path).map(|found| &path[found.end()..]),
         }

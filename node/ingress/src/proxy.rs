@@ -51,7 +51,7 @@ impl Proxy {
             Challenge::Http { host, token, answer } => Some(((host, token), answer)),
             Challenge::Alpn { .. } => None,
         });
-        self.site.memory.limit.set(table.settings.memory_bytes);
+        self.site.memory.set_limit(table.settings.memory_bytes);
         self.site.table.replace(Rc::new(Compiled {
             router,
             certificates: before.certificates.updated(table, &mut faults.certificates),
@@ -69,7 +69,7 @@ impl Proxy {
     /// Accepts connections. Call [`Self::update`] first.
     pub fn listen(&self, listener: TcpListener, scheme: Scheme) {
         let (site, spawner) = (self.site.clone(), self.scope.spawner());
-        self.scope.spawner().spawn(async move {
+        self.scope.spawn(async move {
             while let Some(accepted) = site.draining.run_until_cancelled(listener.accept()).await {
                 let Ok((stream, peer)) = accepted else {
                     tokio::time::sleep(ACCEPT_PAUSE).await;

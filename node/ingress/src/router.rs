@@ -8,6 +8,7 @@ use crate::body::Failure;
 use crate::error::Error;
 use crate::filters::Chain;
 use crate::matcher::{Matcher, Question};
+use crate::memory::{Share, Shares};
 use crate::tasks::{Backends, Targets};
 use crate::{table, url};
 
@@ -17,10 +18,13 @@ pub(crate) struct Router {
     /// The routes of each host key, the most specific first.
     by_host: HashMap<String, Vec<Rc<Route>>>,
     pub(crate) by_name: HashMap<String, Rc<Route>>,
+    owners: HashMap<String, Rc<Share>>,
 }
 
 pub(crate) struct Route {
     pub(crate) name: String,
+    owner: String,
+    pub(crate) shares: Shares,
     pub(crate) matcher: Rc<Matcher>,
     /// A route with a fault still takes its requests, so that none reaches a route without its filters.
     pub(crate) chain: Result<Rc<Chain>, Error>,
@@ -50,20 +54,30 @@ impl Router {
         for source in routes {
             let mut report = |error| errors.push((source.name.clone(), error));
             let host = &source.matches.host;
-            let Some(key) = url::host_key(host) else {
-                report(Error::invalid("the host", host, "write a name like shop.example.org"));
+            let (key, invalid) = (url::host_key(host), || {
+                Error::invalid("the host", host, "write a name like shop.example.org")
+            });
+            // A host with a port is a fault, but names the requests that are meant.
+            let Some(meant) = key.clone().or_else(|| url::host_key(host.rsplit_once(':')?.0))
+            else {
+                report(invalid());
                 continue;
             };
             let is_repeated = new.by_name.contains_key(&source.name);
             let known = self.by_name.get(&source.name).filter(|_| !is_repeated);
-            let mut route = Route::new(source, known, targets);
-            if is_repeated {
+            let owner = new.owners.entry(source.owner.clone());
+            let owner = owner
+                .or_insert_with(|| self.owners.get(&source.owner).cloned().unwrap_or_default());
+            let mut route = Route::new(source, known, owner.clone(), targets);
+            if key.is_none() {
+                route.chain = Err(invalid());
+            } else if is_repeated {
                 route.chain = Err(Error::invalid("the name", &source.name, "another route has it"));
             }
             route.chain.as_ref().err().cloned().map(report);
             let route = Rc::new(route);
             new.by_name.entry(source.name.clone()).or_insert_with(|| route.clone());
-            new.by_host.entry(key).or_default().push(route);
+            new.by_host.entry(meant).or_default().push(route);
         }
         for routes in new.by_host.values_mut() {
             routes.sort_by_key(|route| Reverse(route.matcher.rank()));
@@ -91,14 +105,21 @@ impl Router {
     }
 
     fn first_match(&self, question: Question<'_>) -> Option<&Rc<Route>> {
-        let mut routes =
-            url::host_keys(question.host).filter_map(|key| self.by_host.get(key)).flatten();
+        let mut levels = url::host_keys(question.host).filter_map(|key| self.by_host.get(key));
+        let first = levels.next()?;
+        let is_allowed = |route: &&Rc<Route>| first.iter().any(|other| other.owner == route.owner);
+        let mut routes = first.iter().chain(levels.flatten().filter(is_allowed));
         routes.find(|route| route.matcher.matches(question))
     }
 }
 
 impl Route {
-    fn new(source: &table::Route, known: Option<&Rc<Self>>, targets: &mut Targets) -> Self {
+    fn new(
+        source: &table::Route,
+        known: Option<&Rc<Self>>,
+        owner: Rc<Share>,
+        targets: &mut Targets,
+    ) -> Self {
         let is_same =
             |known: &&Rc<Self>| known.chain.is_ok() && known.matcher.source == source.matches;
         let (matcher, fault) = match known.filter(is_same) {
@@ -118,6 +139,15 @@ impl Route {
                 Some(chain) => Ok(chain.clone()),
                 None => Chain::new(&source.filters).map(Rc::new),
             });
-        Self { name: source.name.clone(), matcher, chain, backends, authoriser }
+        let shares = [known.map(|known| known.shares[0].clone()).unwrap_or_default(), owner];
+        Self {
+            name: source.name.clone(),
+            owner: source.owner.clone(),
+            shares,
+            matcher,
+            chain,
+            backends,
+            authoriser,
+        }
     }
 }

@@ -14,6 +14,13 @@ pub(crate) struct Scope(Rc<RefCell<JoinSet<()>>>);
 pub(crate) struct Spawner(Weak<RefCell<JoinSet<()>>>);
 
 impl Scope {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        let mut tasks = self.0.borrow_mut();
+        while tasks.try_join_next().is_some() {}
+        // A finished task stays until the next call, and then holds only the pointer.
+        tasks.spawn_local(Box::pin(task));
+    }
+
     pub(crate) fn spawner(&self) -> Spawner {
         Spawner(Rc::downgrade(&self.0))
     }
@@ -22,15 +29,8 @@ impl Scope {
 impl Spawner {
     /// Runs a task, unless the scope has ended.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        let Some(tasks) = self.0.upgrade() else { return };
-        let mut tasks = tasks.borrow_mut();
-        while tasks.try_join_next().is_some() {}
-        tasks.spawn_local(task);
-    }
-}
-
-impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for Spawner {
-    fn execute(&self, task: F) {
-        self.spawn(task);
+        if let Some(tasks) = self.0.upgrade() {
+            Scope(tasks).spawn(task);
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::memory::Memory;
+use crate::memory::{Memory, Shares};
 use crate::report::Log;
 use crate::router::Router;
 use crate::table::Settings;
@@ -16,6 +16,8 @@ use crate::tls::Certificates;
 pub(crate) struct Site {
     pub(crate) table: RefCell<Rc<Compiled>>,
     pub(crate) memory: Rc<Memory>,
+    /// The memory of the requests that reach no route.
+    pub(crate) unrouted: Shares,
     pub(crate) log: RefCell<Log>,
     /// Cancelled when another proxy takes over.
     pub(crate) draining: CancellationToken,

@@ -30,6 +30,9 @@ pub struct Table {
 pub struct Route {
     /// Unique in the table. Counters and limits follow it from table to table.
     pub name: String,
+    /// Its tenant. The routes of one owner share memory, and a host with routes gets none of another owner for a
+    /// wildcard or for all hosts.
+    pub owner: String,
     /// The requests that it takes.
     pub matches: Match,
     /// What happens to them.

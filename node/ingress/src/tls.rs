@@ -140,7 +140,7 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    pub(crate) fn new(source: &Verification, is_http2: bool) -> Result<Self, Error> {
+    pub(crate) fn new(source: &Verification) -> Result<Self, Error> {
         let invalid =
             |reason: String| Error::invalid("the TLS of the backend", &source.name, reason);
         let name =
@@ -151,12 +151,11 @@ impl Verifier {
         if roots.is_empty() {
             return Err(invalid("it names no certificate authority".to_owned()));
         }
-        let mut config = ClientConfig::builder_with_provider(PROVIDER.clone())
+        let config = ClientConfig::builder_with_provider(PROVIDER.clone())
             .with_safe_default_protocol_versions()
             .expect("the provider has the default versions")
             .with_root_certificates(roots)
             .with_no_client_auth();
-        config.alpn_protocols = vec![if is_http2 { b"h2".to_vec() } else { b"http/1.1".to_vec() }];
         Ok(Self { connector: Arc::new(config).into(), name })
     }
 }

@@ -1,12 +1,15 @@
 //! The normal form of hosts and paths. A route is matched with the same path that its task gets.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
 use http::Uri;
 
 /// Maximum length of a host name.
 const HOST_MAX: usize = 253;
+/// Maximum length of a path. Patterns and the search for misreadings take time in proportion to it.
+pub(crate) const PATH_MAX: usize = 8 << 10;
 /// The characters besides letters and digits whose encoding never has a meaning (RFC 3986, 2.3).
 const UNRESERVED: &[u8] = b"-._~";
 /// The other characters that may stand in a path without encoding.
@@ -116,16 +119,16 @@ pub(crate) fn misreadings(normal: &str) -> Option<Vec<String>> {
         let segments = path.split('/').map(|segment| segment.split(';').next().unwrap_or(segment));
         Vec::from_iter(segments).join("/")
     };
-    let decoded = recode(normal, is_literal)?;
-    let with_backslashes = decoded.replace("%5C", "/");
-    let readings = [
-        without_parameters(normal),
-        without_parameters(&with_backslashes),
-        with_backslashes,
-        decoded,
-    ];
+    let mut readings = BTreeSet::from([normal.to_owned(), without_parameters(normal)]);
+    for reading in readings.clone() {
+        let decoded = recode(&reading, is_literal)?;
+        for decoded in [decoded.replace("%5C", "/"), decoded] {
+            readings.extend([without_parameters(&decoded), decoded]);
+        }
+    }
     let has_dots = readings.iter().any(|reading| has_dot_segment(reading));
-    (!has_dots).then(|| readings.iter().map(|reading| resolve(reading)).collect())
+    let others = readings.iter().filter(|reading| *reading != normal);
+    (!has_dots).then(|| others.map(|reading| resolve(reading)).collect())
 }
 
 pub(crate) fn has_dot_segment(path: &str) -> bool {

@@ -54,7 +54,7 @@ pub(super) async fn open(
     };
     if has_header {
         ends = read_proxy_header(&mut stream, &mut ahead).await?.unwrap_or(ends);
-        account.transfer(ends.0);
+        account.transfer(ends.0).ok_or(io::ErrorKind::OutOfMemory)?;
     }
     let (address, local) = ends;
 

@@ -2,6 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::net::IpAddr;
+use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +12,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use ring::hmac;
 use tokio::sync::{Mutex, Semaphore};
 
+use super::limits::Places;
 use super::password::Hash;
 use crate::body::{Failure, Response, answer};
 use crate::error::Error;
@@ -19,6 +22,8 @@ use crate::rule::BasicAuth;
 const PASSWORD_MAX: usize = 256;
 /// Maximum number of a route's requests that wait for a hash.
 const WAITING_MAX: usize = 128;
+/// The same for one client.
+const WAITING_OF_CLIENT_MAX: u32 = 8;
 
 /// One hash is computed at a time. Each route queues one request here, so routes take turns.
 static HASHER: Semaphore = Semaphore::const_new(1);
@@ -32,6 +37,7 @@ pub(super) struct Users {
     /// The MAC of the last right password of each user.
     verified: RefCell<HashMap<Vec<u8>, hmac::Tag>>,
     waiting: Semaphore,
+    places: Rc<Places>,
     turn: Mutex<()>,
 }
 
@@ -61,14 +67,19 @@ impl Users {
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
             verified: RefCell::default(),
             waiting: Semaphore::new(WAITING_MAX),
+            places: Places::new(WAITING_OF_CLIENT_MAX),
             turn: Mutex::new(()),
         })
     }
 
     /// The refusal of a request; `None` if it may pass.
-    pub(super) async fn check(&self, headers: &HeaderMap) -> Result<Option<Response>, Failure> {
+    pub(super) async fn check(
+        &self,
+        client: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<Option<Response>, Failure> {
         if let Some((user, password)) = credentials(headers)
-            && self.verify(user, password).await?
+            && self.verify(client, user, password).await?
         {
             return Ok(None);
         }
@@ -77,7 +88,12 @@ impl Users {
         Ok(Some(response))
     }
 
-    async fn verify(&self, user: Vec<u8>, password: Vec<u8>) -> Result<bool, Failure> {
+    async fn verify(
+        &self,
+        client: IpAddr,
+        user: Vec<u8>,
+        password: Vec<u8>,
+    ) -> Result<bool, Failure> {
         let is_verified = || {
             let verified = self.verified.borrow();
             verified
@@ -89,7 +105,7 @@ impl Users {
         }
         let busy =
             Failure::new(StatusCode::TOO_MANY_REQUESTS, "too many passwords wait for their check");
-        let _waiting = self.waiting.try_acquire().or(Err(busy))?;
+        let _waiting = (self.places.take(client)?, self.waiting.try_acquire().or(Err(busy))?);
         let _turn = self.turn.lock().await;
         // A page's other requests have waited with the same password.
         if is_verified() {

@@ -73,6 +73,7 @@ impl Chain {
         if let Some(first) = source.unsupported.first() {
             return Err(Error::Unsupported(first.clone()));
         }
+        crate::bounds::check_filters(source)?;
         if let Some(ms) = source.silence_ms.filter(|ms| !(1..=SILENCE_MS_MAX).contains(ms)) {
             return Err(Error::invalid("the timeout", &format!("{ms}ms"), "use 1ms to 7 days"));
         }
@@ -131,7 +132,7 @@ impl Chain {
         }
         oversize.cloned().map_or(Ok(()), Err)?;
         if let Some(users) = &self.users
-            && let Some(refusal) = Box::pin(users.check(&head.headers)).await?
+            && let Some(refusal) = Box::pin(users.check(visit.client, &head.headers)).await?
         {
             return Ok(Verdict::Answer(refusal));
         }

@@ -29,19 +29,34 @@ enum Kind {
 impl Hash {
     /// The error says what is wrong, and does not quote the hash.
     pub(super) fn new(text: &str) -> Result<Self, String> {
+        let is_sha = |id, salt: &str, rest: &str| {
+            salt.len() <= 16 && rest.len() == if id == "5" { 43 } else { 86 }
+        };
         let kind = match Vec::from_iter(text.split('$'))[..] {
-            ["", "2a" | "2b" | "2y", cost, rest] if rest.len() == 53 => match cost.parse() {
-                Ok(4..=BCRYPT_COST_MAX) => Kind::Bcrypt,
-                _ => return Err(format!("the cost of bcrypt must be from 4 to {BCRYPT_COST_MAX}")),
-            },
-            ["", "5" | "6", rounds, _, _] => match rounds.strip_prefix("rounds=").map(str::parse) {
-                Some(Ok(1_000..=ROUNDS_MAX)) => Kind::ShaCrypt,
-                _ => return Err(format!("the rounds must be from 1000 to {ROUNDS_MAX}")),
-            },
-            ["", "5" | "6", salt, _] if !salt.starts_with("rounds=") => Kind::ShaCrypt,
-            ["", "apr1", _, rest] if rest.len() == 22 => Kind::Md5("$apr1$"),
-            ["", "1", _, rest] if rest.len() == 22 => Kind::Md5("$1$"),
-            [whole] if whole.starts_with("{SHA}") => Kind::Sha1,
+            ["", "2a" | "2b" | "2y", cost, rest] if (cost.len(), rest.len()) == (2, 53) => {
+                match cost.parse() {
+                    Ok(4..=BCRYPT_COST_MAX) => Kind::Bcrypt,
+                    _ => {
+                        return Err(format!(
+                            "the cost of bcrypt must be from 4 to {BCRYPT_COST_MAX}"
+                        ));
+                    }
+                }
+            }
+            ["", id @ ("5" | "6"), rounds, salt, rest] if is_sha(id, salt, rest) => {
+                match rounds.strip_prefix("rounds=").map(str::parse) {
+                    Some(Ok(1_000..=ROUNDS_MAX)) => Kind::ShaCrypt,
+                    _ => return Err(format!("the rounds must be from 1000 to {ROUNDS_MAX}")),
+                }
+            }
+            ["", id @ ("5" | "6"), salt, rest]
+                if is_sha(id, salt, rest) && !salt.starts_with("rounds=") =>
+            {
+                Kind::ShaCrypt
+            }
+            ["", "apr1", salt, rest] if salt.len() <= 8 && rest.len() == 22 => Kind::Md5("$apr1$"),
+            ["", "1", salt, rest] if salt.len() <= 8 && rest.len() == 22 => Kind::Md5("$1$"),
+            [whole] if whole.starts_with("{SHA}") && whole.len() == 33 => Kind::Sha1,
             _ => return Err("the hash has an unknown or unsafe form; use htpasswd -B".to_owned()),
         };
         Ok(Self { kind, text: text.to_owned() })

@@ -19,8 +19,16 @@ const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-/// Maximum length of a path. Patterns and the search for misreadings take time in proportion to it.
-const PATH_MAX: usize = 8 << 10;
+/// Headers that no client sends to a task, in any spelling. CGI turns `Proxy` into the variable `HTTP_PROXY`
+/// (CVE-2016-5385), and frameworks take the last two for the path (CVE-2018-14773).
+const DROPPED: [&str; 6] = [
+    "content-length",
+    "transfer-encoding",
+    "x-request-id",
+    "proxy",
+    "x-original-url",
+    "x-rewrite-url",
+];
 
 /// What a checked head tells.
 pub(super) struct Intake {
@@ -78,6 +86,10 @@ fn check_framing(head: &Parts) -> Result<(), Failure> {
     if head.method == Method::CONNECT {
         return Err(Failure::bad_request("CONNECT is not served"));
     }
+    // Some frameworks would turn it into a method that has another route.
+    if head.method.as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
+        return Err(Failure::bad_request("the method has lower-case letters"));
+    }
     let has_both =
         head.headers.contains_key(TRANSFER_ENCODING) && head.headers.contains_key(CONTENT_LENGTH);
     if has_both || headers::has_unknown_coding(&head.headers) {
@@ -108,7 +120,7 @@ fn authority(head: &Parts, local: IpAddr) -> Result<HeaderValue, Failure> {
 }
 
 fn normal_uri(uri: &Uri) -> Result<Uri, Failure> {
-    if uri.path().len() > PATH_MAX {
+    if uri.path().len() > url::PATH_MAX {
         return Err(Failure::new(StatusCode::URI_TOO_LONG, "the path is longer than 8 KiB"));
     }
     let normal = url::path(uri.path()).and_then(|path| url::with_path(uri, &path));
@@ -122,12 +134,9 @@ fn is_dropped(name: &HeaderName, is_trusted: bool) -> bool {
     let tells_origin = text.get(..PREFIX.len()).is_some_and(|start| is_alias(start, PREFIX))
         || ["forwarded", "x-real-ip"].iter().any(|other| is_alias(text, other));
     let is_plain = || text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    // CGI turns `Proxy` into the variable HTTP_PROXY (CVE-2016-5385), and old servers read `_` as `-`.
     (tells_origin && !(is_trusted && is_plain()))
-        || [CONTENT_LENGTH, EXPECT, TRAILER].contains(name)
-        || ["proxy", "content-length", "transfer-encoding", "x-request-id"]
-            .iter()
-            .any(|it| is_alias(text, it))
+        || [EXPECT, TRAILER].contains(name)
+        || DROPPED.iter().any(|other| is_alias(text, other))
 }
 
 /// HTTP/2 may split the cookies, and HTTP/1 must not (RFC 9113, 8.2.3).

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use http::header::{CONNECTION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Version};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 
 use self::intake::Intake;
 pub(crate) use self::peer::{Peer, STREAMS_MAX};
-use self::record::Record;
-use crate::body::{Body, Failure, Progress, Response, answer};
+use self::record::{Followed, Record};
+use crate::body::{Body, Failure, Received, Response, answer};
 use crate::filters::{self, Chain, Verdict, Visit};
 use crate::headers;
 use crate::matcher::Question;
@@ -30,7 +30,10 @@ const CHALLENGES: &str = "/.well-known/acme-challenge/";
 const BUSY: Failure = Failure::new(StatusCode::SERVICE_UNAVAILABLE, "the proxy is overloaded");
 
 /// Answers a request.
-pub(crate) async fn respond(peer: Rc<Peer>, request: Request<Incoming>) -> Response {
+pub(crate) async fn respond(
+    peer: Rc<Peer>,
+    request: Request<Received>,
+) -> http::Response<Followed> {
     let mut record = Record::new(peer.clone(), &request);
     let is_http2 = request.version() == Version::HTTP_2;
     let mut must_close = false;
@@ -49,21 +52,10 @@ pub(crate) async fn respond(peer: Rc<Peer>, request: Request<Incoming>) -> Respo
 
 async fn handle(
     peer: &Rc<Peer>,
-    request: Request<Incoming>,
+    request: Request<Received>,
     record: &mut Record,
 ) -> Result<Response, Failure> {
     let (mut head, body) = request.into_parts();
-    let is_http2 = head.version == Version::HTTP_2;
-    let upload_bytes = match (body.is_end_stream(), body.size_hint().exact()) {
-        (true, _) => 0,
-        (false, length) => {
-            let most = tasks::KEPT_BYTES + if is_http2 { WINDOW_BYTES as usize } else { 0 };
-            length.and_then(|it| usize::try_from(it).ok()).map_or(most, |it| it.min(most))
-        }
-    };
-    record.charge(REQUEST_BYTES + upload_bytes).ok_or(BUSY)?;
-    peer.await_turn().await;
-
     let table = peer.site.table();
     let intake = Intake::new(peer, &table.settings, &mut head, body.is_end_stream())?;
     record.entry.client = intake.client;
@@ -78,10 +70,10 @@ async fn handle(
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, "the route has a fault").because(&error)
     })?;
 
-    let timeouts = table.settings.timeouts;
-    let silence = chain.source.silence_ms.unwrap_or(timeouts.silence_ms);
-    let progress =
-        Progress::new(peer.account.clone(), record.began, Duration::from_millis(silence));
+    let surcharge = route.backends.surcharge().max(route.authoriser.surcharge());
+    record.charge(&route.shares, REQUEST_BYTES + upload_bytes(&body) + surcharge).ok_or(BUSY)?;
+
+    let (timeouts, progress) = (table.settings.timeouts, record.progress.clone());
     let visit = Visit {
         client: intake.client,
         scheme: intake.scheme,
@@ -95,6 +87,8 @@ async fn handle(
     };
     // An open request must not keep old tables in memory.
     drop(table);
+    peer.await_turn().await;
+    progress.allow(Duration::from_millis(chain.source.silence_ms.unwrap_or(timeouts.silence_ms)));
     head.headers.insert(headers::REQUEST_ID, record.id());
     record.marks = Some((chain.clone(), chain.marks(&head)));
     let upload = Upload::new(body, chain.source.body_bytes, &progress);
@@ -103,6 +97,13 @@ async fn handle(
         Verdict::Pass(place) => record.place = place,
     }
     relay(peer, (&route, &chain), &visit, (head, upload?), record).await
+}
+
+/// The memory for the part of a body that is kept, or waits to be passed on.
+fn upload_bytes(body: &Received) -> usize {
+    let window = if matches!(body, Received::Http2(_)) { WINDOW_BYTES as usize } else { 0 };
+    let length = body.size_hint().exact().and_then(|length| usize::try_from(length).ok());
+    length.unwrap_or(usize::MAX).min(tasks::KEPT_BYTES + window)
 }
 
 fn find_route(
@@ -134,12 +135,9 @@ async fn relay(
 ) -> Result<Response, Failure> {
     let silence = Duration::from_millis(visit.timeouts.stream_silence_ms);
     let stream_silence = chain.source.silence_ms.map_or(silence, Duration::from_millis);
-    if route.backends.has_http2() {
-        record.charge(WINDOW_BYTES as usize).ok_or(BUSY)?;
-        // A stream of gRPC has no head before its first message.
-        if has_type(&head.headers, "application/grpc") {
-            visit.progress.allow(stream_silence);
-        }
+    // A stream of gRPC has no head before its first message.
+    if has_type(&head.headers, "application/grpc") && route.backends.has_http2() {
+        visit.progress.allow(stream_silence);
     }
     let preference = Preference { client: visit.client, mark: chain.sticky_mark(&head.headers) };
     let limits = (visit.progress, visit.timeouts);
@@ -161,7 +159,11 @@ async fn relay(
     };
     chain.set_sticky(response.headers_mut(), preference, &target, visit.scheme);
     if chain.source.gzip && !is_stream {
-        response = filters::compress(&head, response, |bytes| record.charge(bytes).is_some());
+        let charge = record.charge.as_mut();
+        let take = |bytes| {
+            peer.site.memory.has_spare(bytes) && charge.and_then(|it| it.grow(bytes)).is_some()
+        };
+        response = filters::compress(&head, response, take);
     }
     Ok(response)
 }

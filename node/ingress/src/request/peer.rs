@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use crate::memory::Account;
-use crate::scope::Spawner;
+
 use crate::site::Site;
 use crate::tls::Served;
 
@@ -23,7 +23,7 @@ const AFTERMATH: Duration = Duration::from_secs(1);
 pub(crate) struct Peer {
     pub(crate) site: Rc<Site>,
     pub(crate) account: Rc<Account>,
-    pub(crate) spawner: Spawner,
+
     /// What the connection goes on with after a 101.
     pub(crate) tunnel: Cell<Option<Pin<Box<dyn Future<Output = ()>>>>>,
     pub(super) address: IpAddr,
@@ -40,10 +40,9 @@ impl Peer {
         account: Rc<Account>,
         (address, local): (IpAddr, IpAddr),
         certificate: Option<Rc<Served>>,
-        spawner: Spawner,
     ) -> Self {
         let (tunnel, abandoned) = Default::default();
-        Self { site, account, spawner, tunnel, address, local, certificate, abandoned }
+        Self { site, account, tunnel, address, local, certificate, abandoned }
     }
 
     /// Notes a request that has ended before its response began. A reset frees its stream at once, so the limit on

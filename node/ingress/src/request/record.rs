@@ -4,40 +4,45 @@ use std::fmt::Write as _;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, RETRY_AFTER};
 use http::{HeaderValue, Request, StatusCode};
 use hyper::body::{Frame, SizeHint};
 use tokio::time::Instant;
 
 use super::peer::Peer;
-use crate::body::{Body, Failure, Response, answer};
+use crate::body::{Body, Failure, Part, Progress, Response, answer};
 use crate::filters::{Chain, Marks, Place};
 use crate::headers::REQUEST_ID;
-use crate::memory::Charge;
+use crate::memory::{Charge, Shares};
 use crate::report::{CLIENT_LEFT, Entry};
 use crate::router::Route;
 use crate::tasks::Attempts;
 
 /// Maximum length of the method, the host and the path in the log.
 const TEXT_MAX: usize = 120;
+/// The charge for an answer to a request that has reached no route.
+const ANSWER_BYTES: usize = 8 << 10;
 
 pub(super) struct Record {
     peer: Rc<Peer>,
-    pub(super) began: Instant,
+    began: Instant,
+    pub(super) progress: Rc<Progress>,
     pub(super) entry: Entry,
     pub(super) route: Option<Rc<Route>>,
     pub(super) task: Attempts,
     /// What the route's filters add to any response.
     pub(super) marks: Option<(Rc<Chain>, Marks)>,
     pub(super) place: Option<Place>,
-    charges: Vec<Charge>,
+    pub(super) charge: Option<Charge>,
 }
 
-struct Followed {
+/// The body of a response, with its request.
+pub(crate) struct Followed {
     body: Body,
     record: Record,
+    charge: Option<Rc<Charge>>,
 }
 
 impl Record {
@@ -64,8 +69,10 @@ impl Record {
             duration_us: 0,
             sent_bytes: 0,
         };
-        let (route, task, marks, place, charges) = Default::default();
-        Self { peer, began: Instant::now(), entry, route, task, marks, place, charges }
+        let (began, silence) = (Instant::now(), peer.site.table().settings.timeouts.silence_ms);
+        let progress = Progress::new(peer.account.clone(), began, Duration::from_millis(silence));
+        let (route, task, marks, place, charge) = Default::default();
+        Self { peer, began, progress, entry, route, task, marks, place, charge }
     }
 
     pub(super) fn id(&self) -> HeaderValue {
@@ -73,13 +80,9 @@ impl Record {
     }
 
     /// Takes memory until the request ends; `None` if there is none.
-    pub(super) fn charge(&mut self, bytes: usize) -> Option<()> {
-        self.peer.account.charge(bytes).map(|charge| self.charges.push(charge))
-    }
-
-    /// Hands the request over to a tunnel, which needs less memory.
-    pub(super) fn detach(&mut self, bytes: usize) -> Option<(Charge, Option<Place>)> {
-        self.peer.account.charge(bytes).map(|charge| (charge, self.place.take()))
+    pub(super) fn charge(&mut self, shares: &Shares, bytes: usize) -> Option<()> {
+        self.charge = Some(Charge::new(&self.peer.account, shares, self.entry.client, bytes)?);
+        Some(())
     }
 
     /// The proxy's own answer.
@@ -105,9 +108,27 @@ impl Record {
     }
 
     /// Ends the request with the body of its response.
-    pub(super) fn follow(mut self, response: Response) -> Response {
+    pub(super) fn follow(mut self, mut response: Response) -> http::Response<Followed> {
         self.entry.status = response.status().as_u16();
-        response.map(|body| -> Body { Box::pin(Followed { body, record: self }) })
+        let (peer, is_empty) = (self.peer.clone(), response.body().is_end_stream());
+        // A body can wait for its client, and a head cannot.
+        if self.charge.is_none()
+            && !is_empty
+            && self.charge(&peer.site.unrouted, ANSWER_BYTES).is_none()
+        {
+            *response.body_mut() = answer(StatusCode::OK, "").into_body();
+        }
+        response.map(|body| Followed {
+            body,
+            charge: self.charge.take().map(Rc::new),
+            record: self,
+        })
+    }
+}
+
+impl Followed {
+    pub(crate) fn progress(&self) -> Rc<Progress> {
+        self.record.progress.clone()
     }
 }
 
@@ -132,13 +153,13 @@ impl Drop for Record {
 }
 
 impl hyper::body::Body for Followed {
-    type Data = Bytes;
+    type Data = Part;
     type Error = Failure;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
+    ) -> Poll<Option<Result<Frame<Part>, Failure>>> {
         let frame = ready!(self.body.as_mut().poll_frame(context));
         let entry = &mut self.record.entry;
         match &frame {
@@ -148,7 +169,8 @@ impl hyper::body::Body for Followed {
             Some(Err(failure)) => entry.reason = Some(failure.reason().into_owned()),
             None => {}
         }
-        Poll::Ready(frame)
+        let part = |bytes| Part { bytes, charge: self.charge.clone() };
+        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(part))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -35,7 +35,8 @@ pub(super) fn accept(
     let refused =
         Failure::new(StatusCode::BAD_GATEWAY, "the service has switched to another protocol");
     let (client, task) = (client.ok_or(refused)?, hyper::upgrade::on(&mut response));
-    let held = record.detach(2 * BUFFER_BYTES).ok_or(super::BUSY)?;
+    let mut held = (record.charge.take(), record.place.take());
+    held.0.iter_mut().for_each(|charge| charge.shrink_to(2 * BUFFER_BYTES));
 
     let (head, relayed) = response.into_parts();
     let progress = progress.clone();

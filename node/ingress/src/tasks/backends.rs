@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::target::{Target, Targets};
 use crate::error::Error;
+use crate::memory::{TLS_BYTES, WINDOW_BYTES};
 use crate::report::Counters;
 use crate::table::Backend;
 
@@ -37,6 +38,8 @@ pub(crate) struct Group {
     pub(crate) counters: Rc<RefCell<Counters>>,
     weight: u64,
     balance: Balance,
+    is_http2: bool,
+    has_tls: bool,
     targets: Vec<Rc<Target>>,
 }
 
@@ -71,6 +74,8 @@ impl Backends {
                 counters: known.map(|group| group.counters.clone()).unwrap_or_default(),
                 weight: backend.weight.into(),
                 balance: backend.balance,
+                is_http2: backend.transport.http2,
+                has_tls: backend.transport.tls.is_some(),
                 targets: targets.find(&backend.transport, &backend.tasks)?,
             }))
         };
@@ -87,10 +92,15 @@ impl Backends {
         self.groups.borrow().clone()
     }
 
-    /// Whether a response can fill a window of HTTP/2.
+    /// Whether a task may have HTTP/2.
     pub(crate) fn has_http2(&self) -> bool {
-        let groups = self.groups.borrow();
-        groups.iter().filter_map(|group| group.targets.first()).any(|target| target.is_http2)
+        self.groups.borrow().iter().any(|group| group.is_http2)
+    }
+
+    /// The memory that a request needs beyond what it needs with plain HTTP/1.
+    pub(crate) fn surcharge(&self) -> usize {
+        let has_tls = self.groups.borrow().iter().any(|group| group.has_tls);
+        usize::from(has_tls) * TLS_BYTES + usize::from(self.has_http2()) * WINDOW_BYTES as usize
     }
 
     /// Chooses a task. It takes one that has failed this request, or is not sound, only if there is no other.

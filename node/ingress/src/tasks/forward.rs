@@ -1,24 +1,23 @@
 //! Sends a request to a task, to another one if that is safe, and streams the response back.
 
-use std::error::Error as _;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use h2::Reason;
+
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::timeout;
 
 use super::backends::{Backends, Group, Preference};
-use super::connection::Connection;
+use super::connection::{Connection, Failed, NO_ANSWER};
 use super::target::Target;
 use super::upload::{Reader, Upload};
-use crate::body::{Failure, Progress};
+use crate::body::{Failure, Progress, Received};
 use crate::table::Timeouts;
 
 /// Maximum number of further attempts of a request.
@@ -26,7 +25,6 @@ const RETRIES_MAX: usize = 2;
 
 const NO_TASK: Failure =
     Failure::new(StatusCode::SERVICE_UNAVAILABLE, "the service has no ready task");
-const NO_ANSWER: Failure = Failure::new(StatusCode::BAD_GATEWAY, "the service did not answer");
 const LOST: Failure = Failure::new(StatusCode::BAD_GATEWAY, "the machine of the service is silent");
 const SILENT: Failure = Failure::new(StatusCode::GATEWAY_TIMEOUT, "the service is silent");
 
@@ -38,7 +36,7 @@ struct Lease(Rc<Target>);
 
 /// The body of a task's response.
 pub(crate) struct Relayed {
-    body: Incoming,
+    body: Received,
     /// `None` once the connection has gone back to its task.
     connection: Option<Connection>,
     /// How long the connection is kept after the response; `None` if it must not be used again.
@@ -48,15 +46,6 @@ pub(crate) struct Relayed {
     progress: Rc<Progress>,
     /// Ends when the response cannot go on. Most responses never have to wait, and need none.
     watch: Option<Pin<Box<dyn Future<Output = Failure>>>>,
-}
-
-/// What may follow a failed attempt.
-enum Failed {
-    /// The task has not begun with the request.
-    Unsent(Failure),
-    /// The task may have acted.
-    Sent(Failure),
-    Final(Failure),
 }
 
 struct Forwarding<'a> {
@@ -124,19 +113,11 @@ impl Forwarding<'_> {
         let request = self.request(target, is_http2).map_err(Failed::Final)?;
         let sent = tokio::select! {
             biased;
-            sent = connection.send(request) => sent,
+            sent = connection.send(request, self.progress) => sent,
             failed = self.interruption(target) => return Err(failed),
         };
-        let response = sent.map_err(|mut error| {
-            let is_unsent = error.take_message().is_some() || is_refused(error.error());
-            let failure = NO_ANSWER.because(error.error());
-            match self.upload.failure() {
-                Some(own) => Failed::Final(own),
-                None if is_unsent => Failed::Unsent(failure),
-                None if error.error().is_parse() => Failed::Final(failure),
-                None => Failed::Sent(failure),
-            }
-        })?;
+        let response =
+            sent.map_err(|failed| self.upload.failure().map_or(failed, Failed::Final))?;
 
         self.upload.commit();
         self.progress.advance();
@@ -209,16 +190,6 @@ impl Forwarding<'_> {
     }
 }
 
-/// Whether an HTTP/2 server has promised that it did nothing with the request (RFC 9113, 8.7).
-fn is_refused(error: &hyper::Error) -> bool {
-    let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
-    cause.filter(|cause| cause.is_remote()).is_some_and(|cause| {
-        // A GOAWAY with an error also ends the streams that the server has begun with.
-        let harmless = if cause.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
-        cause.reason() == Some(harmless)
-    })
-}
-
 impl Lease {
     fn new(target: &Rc<Target>) -> Self {
         target.load.update(|load| load + 1);
@@ -281,7 +252,7 @@ impl Body for Relayed {
             Some(Err(_)) => self.pooled = None,
         }
         let broken = Failure::new(StatusCode::BAD_GATEWAY, "the response of the service is broken");
-        Poll::Ready(frame.map(|frame| frame.map_err(|error| broken.because(&error))))
+        Poll::Ready(frame.map(|frame| frame.map_err(|error| broken.because(&*error))))
     }
 
     fn is_end_stream(&self) -> bool {

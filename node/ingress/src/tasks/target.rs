@@ -71,7 +71,7 @@ impl Targets {
         tasks: &[Task],
     ) -> Result<Vec<Rc<Target>>, Error> {
         if !self.known.contains_key(transport) {
-            let tls = transport.tls.as_ref().map(|tls| Verifier::new(tls, transport.http2));
+            let tls = transport.tls.as_ref().map(Verifier::new);
             let kind = Kind { tls: tls.transpose()?, targets: HashMap::new() };
             self.known.insert(transport.clone(), kind);
         }
@@ -155,7 +155,7 @@ impl Target {
     /// The connection that was used last, so that the others expire.
     pub(super) fn reuse(&self) -> Option<Connection> {
         let mut idle = self.idle.borrow_mut();
-        let position = idle.iter().rposition(|(_, connection)| connection.is_ready())?;
+        let position = idle.iter_mut().rposition(|(_, connection)| connection.is_ready())?;
         idle.remove(position).map(|(_, connection)| connection)
     }
 

@@ -7,9 +7,9 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use http::StatusCode;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 
-use crate::body::{Failure, Progress};
+use crate::body::{Failure, Progress, Received};
 
 /// Maximum size of a body that can be sent again.
 pub(crate) const KEPT_BYTES: usize = 64 << 10;
@@ -23,7 +23,7 @@ pub(crate) struct Upload(Option<Rc<RefCell<Source>>>);
 
 struct Source {
     /// `None` after the end.
-    rest: Option<Incoming>,
+    rest: Option<Received>,
     length: Option<u64>,
     read: u64,
     limit: u64,
@@ -47,7 +47,7 @@ pub(crate) struct Reader {
 
 impl Upload {
     pub(crate) fn new(
-        body: Incoming,
+        body: Received,
         limit: Option<u64>,
         progress: &Rc<Progress>,
     ) -> Result<Self, Failure> {
@@ -117,7 +117,7 @@ impl Source {
         self.is_awaited = false;
 
         let broken = Failure::bad_request("the body of the request is broken");
-        let frame = frame.map_err(|error| broken.clone().because(&error))?;
+        let frame = frame.map_err(|error| broken.clone().because(&*error))?;
         let data = frame.and_then(|frame| frame.into_data().ok());
         let is_last = data.is_none() || rest.is_end_stream();
         self.read += data.as_ref().map_or(0, |data| data.len() as u64);

@@ -43,7 +43,18 @@ async fn no_spelling_of_a_path_leaves_its_route() {
                 "/admin%3B",
             ],
         ),
-        (400, &["/x/..%2Fadmin", "/x/..;/admin", "/x%5C..%5Cadmin", "/admin%00", "/%", "*"]),
+        (
+            400,
+            &[
+                "/x/..%2Fadmin",
+                "/x/..;/admin",
+                "/x%5C..%5Cadmin",
+                "/admin%00",
+                "/;x%2Fy/%2Fadmin",
+                "/%",
+                "*",
+            ],
+        ),
     ] {
         for path in paths {
             assert_eq!(rig.get(path).await.status(), status, "{path}");
@@ -95,12 +106,17 @@ async fn a_rewrite_does_not_leave_its_folder() {
             assert_eq!(rig.get(path).await.status(), 400, "{path}");
         }
     }
+    rig.set_filters(Filters {
+        rewrite: Some(Rewrite::Whole("$1".repeat(4_000))),
+        ..Filters::default()
+    });
+    assert_eq!(rig.get("/app/long").await.status(), 414);
     assert_eq!(echo.count(), 0);
 }
 
 const FORGED: &str = "X-Forwarded-For: 192.0.2.7\r\nX_Forwarded_For: 192.0.2.7\r\nx.real.ip: 192.0.2.7\r\n\
     X-Real-IP: 192.0.2.7\r\nForwarded: for=192.0.2.7\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: 192.0.2.7\r\n\
-    X-Forwarded-User: 192.0.2.7\r\nX-Request-Id: 192.0.2.7\r\n";
+    X-Forwarded-User: 192.0.2.7\r\nX-Original-URL: 192.0.2.7\r\nX-Request-Id: 192.0.2.7\r\n";
 
 #[tokio::test(flavor = "local")]
 async fn a_client_cannot_tell_who_it_is() {
@@ -178,4 +194,6 @@ async fn a_route_with_a_fault_is_closed_and_the_others_serve() {
         table.routes[1].matches.path = Path::Pattern("/admin(?!/public)".into());
     });
     assert_eq!((faults.routes.len(), rig.get("/admin").await.status()), (1, 503));
+    rig.try_change(|table| table.routes[0] = route("/admin/a/longer/path/than/the/pattern", &[]));
+    assert!(rig.get("/admin/a/longer/path/than/the/pattern").await.text().contains("a fault"));
 }

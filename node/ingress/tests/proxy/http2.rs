@@ -6,7 +6,7 @@ use swarm_ingress::table::Task;
 use tokio::task::spawn_local;
 
 use crate::certificates::{certify, connect};
-use crate::rig::{Echo, Manual, Rig, jump, post, until};
+use crate::rig::{Echo, Manual, Rig, get, jump, post, until};
 use crate::wire::Wire;
 
 const DATA: u8 = 0;
@@ -103,6 +103,86 @@ async fn grpc_streams_both_ways_with_trailers_and_cancellation() {
     let (_request, mut responder) = called.recv().await.unwrap();
     upload.send_reset(h2::Reason::CANCEL);
     drop(std::future::poll_fn(|context| responder.poll_reset(context)).await);
+}
+
+/// Accepts a connection of the proxy as an HTTP/2 server, and waits for its first request.
+async fn first_request(task: &Manual) -> Wire {
+    let mut wire = task.accept().await;
+    wire.until("SM\r\n\r\n").await.unwrap();
+    wire.send(frame(SETTINGS, 0, 0, &[])).await;
+    next(&mut wire, &[HEADERS]).await.unwrap();
+    wire
+}
+
+#[tokio::test(flavor = "local")]
+async fn thousands_of_small_frames_arrive_whole_in_both_directions() {
+    let small = [frame(DATA, 0, 1, b"x").repeat(5_000), frame(DATA, END_STREAM, 1, b"!")].concat();
+    let (echo, rig) = Echo::with_rig().await;
+    let mut client = open(&rig).await;
+    client.send([head(1, END_HEADERS, "POST", &[]), small.clone()].concat()).await;
+    assert_eq!(next(&mut client, &[HEADERS, GOAWAY]).await.unwrap().0, HEADERS);
+    assert_eq!(echo.requests.borrow()[0].body.len(), 5_001);
+
+    // The task also declines the rest of the request, as gRPC servers do.
+    let task = Manual::new().await;
+    speak_http2(&rig, task.task);
+    let mut client = rig.begin(post("Content-Length: 1\r\n", "")).await;
+    let mut wire = first_request(&task).await;
+    wire.send(
+        [frame(HEADERS, END_HEADERS, 1, &[0x88]), small, frame(RESET, 0, 1, &[0; 4])].concat(),
+    )
+    .await;
+    assert_eq!(client.message().await.unwrap().body.len(), 5_001);
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_response_that_is_reset_without_an_error_does_not_look_complete() {
+    let (task, rig) = Manual::with_rig().await;
+    speak_http2(&rig, task.task);
+    let mut client = rig.begin(get("/", "")).await;
+    let mut wire = first_request(&task).await;
+    wire.send([frame(HEADERS, END_HEADERS, 1, &[0x88]), frame(DATA, 0, 1, b"begun")].concat())
+        .await;
+    client.until("begun\r\n").await.unwrap();
+    wire.send(frame(RESET, 0, 1, &[0; 4])).await;
+    assert_eq!(client.rest().await, "");
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_stream_with_a_closed_window_is_not_idle_but_ends_by_its_own_silence() {
+    let (_, rig) = Echo::with_rig().await;
+    rig.change(|table| table.settings.memory_bytes = 1 << 20);
+    let mut client = open(&rig).await;
+    let window = frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 1]);
+    client.send([window, head(1, END_HEADERS | END_STREAM, "GET", &[])].concat()).await;
+    next(&mut client, &[DATA]).await.unwrap();
+    let mut flood = Vec::new();
+    for _ in 0..50 {
+        flood.push(rig.connect().await);
+    }
+    assert_eq!(flood[20].rest().await, "");
+
+    jump(40).await;
+    client.send(head(3, END_HEADERS | END_STREAM, "GET", &[])).await;
+    next(&mut client, &[DATA]).await.unwrap();
+    jump(20).await;
+    assert_eq!(next(&mut client, &[RESET, GOAWAY]).await.unwrap().0, RESET);
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_head_that_takes_much_memory_is_refused_or_charged() {
+    let (echo, rig) = Echo::with_rig().await;
+    rig.change(|table| table.settings.memory_bytes = 1 << 20);
+    let mut client = open(&rig).await;
+    client.send(head(1, END_HEADERS | END_STREAM, "GET", &[("a", ""); 300])).await;
+    assert!(next(&mut client, &[HEADERS]).await.unwrap().1[0] != 0x88 && echo.count() == 0);
+
+    let mut unfinished = Vec::new();
+    for _ in 0..4 {
+        unfinished.push(open(&rig).await);
+        unfinished.last_mut().unwrap().send(head(1, 0, "GET", &[])).await;
+    }
+    client.rest().await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -229,9 +309,7 @@ async fn a_post_is_repeated_only_if_the_task_promises_that_it_has_not_begun() {
         frame(GOAWAY, 0, 0, &[last.to_be_bytes(), error.to_be_bytes()].concat())
     };
     let accept = async |answer: &[u8]| {
-        let mut wire = task.accept().await;
-        wire.until("SM\r\n\r\n").await.unwrap();
-        wire.send(frame(SETTINGS, 0, 0, &[])).await;
+        let mut wire = first_request(&task).await;
         assert_eq!(next(&mut wire, &[DATA]).await.unwrap().1, b"ab");
         wire.send(answer).await;
         tokio::io::AsyncWriteExt::shutdown(&mut wire.stream).await.unwrap();

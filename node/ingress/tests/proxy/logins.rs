@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use swarm_ingress::rule::{BasicAuth, Filters, ForwardAuth};
 
 use crate::rig::{Echo, Manual, Rig, backend, get, jump, post, until};
+use crate::wire::Wire;
 
 /// The password of all users. `htpasswd` has made the hashes, and `openssl passwd` that of `md5`.
 const PASSWORD: &str = "a pass:word of 27 letters é";
@@ -50,12 +51,37 @@ async fn every_hash_of_htpasswd_admits_only_its_password() {
 #[tokio::test(flavor = "local")]
 async fn an_unsafe_or_too_costly_hash_closes_the_route() {
     let (_, rig) = Echo::with_rig().await;
+    let salty = format!("a:$apr1${}${}", "s".repeat(9), "x".repeat(22));
     let costly = format!("a:$2y$31${}", "x".repeat(53));
-    for users in ["", "a:secret", "a:rqXexS6ZhobKA", &costly, "a:$6$rounds=999999999$secret$x"] {
+    for users in [
+        "",
+        "a:secret",
+        "a:rqXexS6ZhobKA",
+        &costly,
+        &salty,
+        "a:$5$$",
+        "a:$6$rounds=999999999$secret$x",
+    ] {
         let faults = rig.try_change(|table| table.routes[0].filters = with_users(users));
         assert!(!faults.routes[0].1.to_string().contains("secret"));
         assert_eq!(rig.ask(get("/", &login("a", "secret"))).await.status(), 503, "{users}");
     }
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_guesses_of_one_client_do_not_keep_another_from_logging_in() {
+    let (_, rig) = Echo::with_rig().await;
+    rig.set_filters(with_users(USERS));
+    let (mut guessers, mut user) =
+        (Vec::new(), Wire::connect_from([127, 0, 0, 2].into(), rig.http).await);
+    for _ in 0..140 {
+        guessers.push(rig.connect().await);
+    }
+    user.ask(get("/", "")).await;
+    for guesser in &mut guessers {
+        guesser.send(get("/", &login("bcrypt", "wrong"))).await;
+    }
+    user.ask(get("/", &login("bcrypt", PASSWORD))).await.echoed();
 }
 
 async fn with_authoriser() -> (Echo, Manual, Rig) {

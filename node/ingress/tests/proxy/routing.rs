@@ -41,6 +41,17 @@ async fn the_most_specific_route_wins_in_any_order() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn a_host_with_routes_gets_no_general_route_of_another_owner() {
+    let echo = Echo::new("web").await;
+    let rig = Rig::new([route("/api", &[echo.task]), route("/", &[echo.task])]).await;
+    rig.change(|table| table.routes[1].matches.host.clear());
+    assert_eq!(rig.get("/login").await.status(), 200);
+    rig.change(|table| table.routes[1].owner = "another".into());
+    assert_eq!(rig.get("/login").await.status(), 404);
+    rig.ask("GET /login HTTP/1.1\r\nHost: other\r\n\r\n").await.echoed();
+}
+
+#[tokio::test(flavor = "local")]
 async fn the_log_and_the_counters_have_each_request() {
     let (echo, silent) = (Echo::new("web").await, Manual::new().await);
     let rig = Rig::new([route("/a", &[echo.task]), route("/b", &[silent.task])]).await;
@@ -82,10 +93,21 @@ fn a_faulty_route_is_refused_with_its_reason() {
         assert!(error.starts_with(expect), "{error}");
     };
     assert_eq!(swarm_ingress::check(&route("/", &[])), Ok(()));
+    let mut long = route("/", &[]);
+    long.matches.path = Path::Pattern(format!(
+        "/({})\\.php(?:$|/)",
+        ["index", "core/ajax/update", "ocs/v[12]", "updater/.+"].repeat(3).join("|")
+    ));
+    assert_eq!(swarm_ingress::check(&long), Ok(()));
     check(|it| it.matches.host = "shop:80".into(), "the host \"shop:80\"");
     check(|it| it.matches.host = "a.*.org".into(), "the host");
     check(|it| it.matches.path = Path::Prefix("api".into()), "the path \"api\"");
     check(|it| it.matches.path = Path::Pattern("/a)|(b".into()), "the pattern");
+    check(|it| it.matches.path = Path::Pattern("/my files".into()), "the pattern");
+    check(|it| it.matches.path = Path::Pattern("()".repeat(10)), "the pattern");
+    check(|it| it.matches.path = Path::Prefix("/%40admin".into()), "the path");
+    check(|it| it.matches.query = vec![("a".into(), "b".repeat(9_000))], "the size");
+    check(|it| it.filters.request_headers = vec![("a".into(), "b".into()); 25_000], "the size");
     check(|it| it.matches.path = Path::Pattern("(a{99}){99}".into()), "the pattern");
     check(|it| it.filters.rewrite = Some(Rewrite::Prefix("/../a".into())), "the new path");
     check(|it| it.filters.rate = Some(Rate { per_minute: 0, burst: 1 }), "the rate");

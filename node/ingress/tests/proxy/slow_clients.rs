@@ -1,5 +1,6 @@
 //! Clients that hold connections and do little cannot keep others out.
 
+use swarm_ingress::table::Route;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::rig::{Echo, Manual, OK, Rig, get, jump, post, route, until};
@@ -71,21 +72,54 @@ async fn the_oldest_idle_connections_make_room_and_open_requests_stay() {
     assert_eq!(long.message().await.unwrap().text(), "ok");
 }
 
+/// Opens slow requests until one is refused, each from the address with the last byte that `source` gives.
+async fn fill(rig: &Rig, echo: &Echo, path: &str, source: fn(u8) -> u8) -> Vec<Wire> {
+    let (mut slow, logged) = (Vec::new(), rig.proxy.log().len());
+    for number in 0.. {
+        let before = echo.connections.get();
+        let mut client = Wire::connect_from([127, 0, 1, source(number)].into(), rig.http).await;
+        client.send(post("Content-Length: 2\r\n", "a").replacen('/', path, 1)).await;
+        until(|| echo.connections.get() > before || rig.proxy.log().len() > logged).await;
+        if rig.proxy.log().len() > logged {
+            assert_eq!(client.message().await.unwrap().status(), 503);
+            break;
+        }
+        slow.push(client);
+    }
+    slow
+}
+
 #[tokio::test(flavor = "local")]
-async fn slow_requests_of_one_client_make_room_for_another_client() {
+async fn slow_requests_and_new_connections_of_one_client_make_room_for_another_client() {
     let (echo, rig) = Echo::with_rig().await;
     rig.change(|table| table.settings.memory_bytes = MEMORY);
-    let mut slow = Vec::new();
-    while rig.proxy.log().is_empty() {
-        let before = echo.connections.get();
-        slow.push(rig.begin(post("Content-Length: 2\r\n", "a")).await);
-        until(|| echo.connections.get() > before || !rig.proxy.log().is_empty()).await;
+    let mut slow = fill(&rig, &echo, "/", |_| 1).await;
+    let (mut other, mut flood) = (rig.connect().await, Vec::new());
+    for _ in 0..50 {
+        flood.push(Wire::connect_from([127, 0, 1, 1].into(), rig.http).await);
     }
-    assert_eq!((slow.len(), slow[9].message().await.unwrap().status()), (10, 503));
+    assert_eq!(flood[40].rest().await, "");
 
-    Wire::connect_from([127, 0, 0, 2].into(), rig.http).await.ask(get("/", "")).await.echoed();
+    other.ask(get("/", "")).await.echoed();
     assert_eq!(slow[0].rest().await, "");
-    assert_eq!(slow[8].ask("b").await.echoed().text(), "ab");
+    assert_eq!(slow.last_mut().unwrap().ask("b").await.echoed().text(), "ab");
+}
+
+#[tokio::test(flavor = "local")]
+async fn many_slow_clients_of_a_route_or_an_owner_leave_room_for_the_others() {
+    let (echo, other) = (Echo::new("web").await, Echo::new("other").await);
+    let paths = ["/a", "/b", "/c", "/d", "/e"];
+    let rig = Rig::new(paths.map(|path| route(path, &[echo.task]))).await;
+    rig.change(|table| {
+        table.settings.memory_bytes = 4 * MEMORY;
+        table.routes.push(Route { owner: "another".into(), ..route("/", &[other.task]) });
+    });
+    let mut slow = Vec::new();
+    for path in paths {
+        slow.push(fill(&rig, &echo, path, |number| number + 1).await);
+    }
+    assert!(slow[0].len() > 20 && !slow[1].is_empty() && slow[4].is_empty());
+    rig.get("/").await.echoed();
 }
 
 #[tokio::test(flavor = "local")]

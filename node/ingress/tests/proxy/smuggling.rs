@@ -25,6 +25,7 @@ async fn a_request_with_an_ambiguous_end_is_refused_and_ends_its_connection() {
         post("Transfer-Encoding: chunked\r\n", &format!("1\r\nxx\r\n{chunks}")),
         format!("POST / HTTP/1.0\r\nHost: shop\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}"),
         get("/", "Host: other\r\n") + HIDDEN,
+        get("/", "").replace("GET", "get") + HIDDEN,
         get("http://other/", "") + HIDDEN,
         format!("GET / HTTP/1.1\r\n\r\n{HIDDEN}"),
         format!("CONNECT shop:80 HTTP/1.1\r\nHost: shop:80\r\n\r\n{HIDDEN}"),
