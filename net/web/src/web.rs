@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, RETRY_AFTER};
-use http::{Method, Uri};
+use http::{HeaderMap, Method, Uri};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
@@ -34,6 +34,8 @@ const ANSWER_MAX: usize = 512 << 10;
 pub struct WebAnswer {
     /// The status code.
     pub status: u16,
+    /// The headers.
+    pub headers: HeaderMap,
     /// The header `Retry-After`, if it has a number of seconds.
     pub retry_after: Option<Duration>,
     /// The body, up to a limit: 512 KiB unless the caller sets one.
@@ -200,7 +202,8 @@ impl Web {
         }
         text.truncate(most);
         let (status, retry_after) = (answer.status().as_u16(), seconds.map(Duration::from_secs));
-        Ok(WebAnswer { status, retry_after, body: text.into() })
+        let headers = std::mem::take(answer.headers_mut());
+        Ok(WebAnswer { status, headers, retry_after, body: text.into() })
     }
 }
 

@@ -85,7 +85,7 @@ impl Client {
 
     fn judge(
         &self,
-        WebAnswer { status, retry_after, body }: WebAnswer,
+        WebAnswer { status, retry_after, body, .. }: WebAnswer,
         lines: usize,
     ) -> Result<(), Fault> {
         let explained = |start: &str, text: &str| match self.target.quote(&self.url, text).as_str()

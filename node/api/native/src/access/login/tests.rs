@@ -197,7 +197,8 @@ impl Transport for Arc<Mock> {
     ) -> BoxFuture<'a, io::Result<WebAnswer>> {
         let authorization = headers.iter().find(|it| it.0 == "authorization").map(|it| &*it.1);
         let (status, body) = self.answer(url, authorization, form(&body.unwrap_or_default()));
-        let answer = WebAnswer { status, retry_after: None, body: body.to_string().into() };
+        let (headers, body) = (Default::default(), body.to_string().into());
+        let answer = WebAnswer { status, headers, retry_after: None, body };
         Box::pin(std::future::ready(Ok(answer)))
     }
 }
