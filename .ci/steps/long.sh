@@ -139,9 +139,11 @@ run_alerts() {
 }
 
 # Deploys examples/https with Traefik, which gets its certificate from Pebble.
+# Also orders from Pebble with node/certificates, whose DNS challenges go to Knot.
 run_https() {
-    needs https
+    needs https knot
     long_tests https::
+    SWARM_TESTS=all tests --workspace --test certificates real::
 }
 
 # Runs a node as a systemd unit, from its first start to the boot after a shutdown.

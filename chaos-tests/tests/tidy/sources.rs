@@ -11,7 +11,7 @@ const COLUMNS_MAX: usize = 115;
 
 /// Technologies with a single owner. Each entry has the words that indicate use of the technology, and the
 /// directories that may use it.
-const OWNED: [(&[&str], &[&str]); 10] = [
+const OWNED: [(&[&str], &[&str]); 11] = [
     (&["openraft::", "openraft_rt_tokio::"], &["raft/"]),
     (
         &["quinn::", "quinn_proto::", "rustls::", "rcgen::", "x509_parser::"],
@@ -20,10 +20,12 @@ const OWNED: [(&[&str], &[&str]); 10] = [
             "net/link/src/",
             "net/web/src/",
             "node/ingress/",
+            "node/certificates/",
             "node/images/src/registry/tls_tests.rs",
             "chaos-tests/tests/real/",
         ],
     ),
+    (&["instant_acme::", "domain::base", "domain::tsig"], &["node/certificates/src/"]),
     // sled does not detect corruption, so it must not hold the only copy of any data. A benchmark uses sled for
     // comparison.
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),
