@@ -109,6 +109,8 @@ pub enum Stage {
     Published(Txt),
     /// The CA may validate.
     Presented(Challenge),
+    /// The CA has been asked to. Some CAs show no difference until they are done.
+    Validating(Challenge),
 }
 
 /// The proof that the cluster controls a host.
@@ -152,6 +154,15 @@ pub struct Leftover {
     pub next_attempt: Timestamp,
 }
 
+impl Stage {
+    fn challenge(&self) -> Option<&Challenge> {
+        match self {
+            Self::Offered(it) | Self::Presented(it) | Self::Validating(it) => Some(it),
+            Self::Open | Self::Published(_) => None,
+        }
+    }
+}
+
 impl Record {
     /// The record of a host that has got its first route.
     pub fn new(host: Host, now: Timestamp) -> Self {
@@ -172,17 +183,14 @@ impl Record {
 
     /// The challenge that the proxies have to answer.
     pub fn challenge(&self) -> Option<&Challenge> {
-        match &self.order.as_ref()?.stage {
-            Stage::Offered(Challenge::Dns(_)) | Stage::Presented(Challenge::Dns(_)) => None,
-            Stage::Offered(challenge) | Stage::Presented(challenge) => Some(challenge),
-            Stage::Open | Stage::Published(_) => None,
-        }
+        self.order.as_ref()?.stage.challenge().filter(|it| !matches!(it, Challenge::Dns(_)))
     }
 
     /// Notes that all reachable proxies answer `challenge`. The confirmation of an earlier one changes nothing.
     #[must_use]
     pub fn presented(mut self, challenge: &Challenge, now: Timestamp) -> Self {
-        if self.challenge() == Some(challenge) {
+        let is_offered = |it: &Order| matches!(&it.stage, Stage::Offered(own) if own == challenge);
+        if self.challenge().is_some() && self.order.as_ref().is_some_and(is_offered) {
             self.enter(Stage::Presented(challenge.clone()), now);
         }
         self
@@ -200,11 +208,10 @@ impl Record {
 
     /// The TXT record that the open order needs.
     pub(crate) fn txt(&self) -> Option<&Txt> {
-        match &self.order.as_ref()?.stage {
-            Stage::Offered(Challenge::Dns(txt))
-            | Stage::Published(txt)
-            | Stage::Presented(Challenge::Dns(txt)) => Some(txt),
-            Stage::Open | Stage::Offered(_) | Stage::Presented(_) => None,
+        let stage = &self.order.as_ref()?.stage;
+        match (stage, stage.challenge()) {
+            (Stage::Published(txt), _) | (_, Some(Challenge::Dns(txt))) => Some(txt),
+            _no_record => None,
         }
     }
 

@@ -211,16 +211,17 @@ impl Attempt<'_> {
             return Err(Fault::Final(order.setback.clone().unwrap_or_else(none)));
         };
 
-        if order.stage != Stage::Open {
-            if matches!(order.stage, Stage::Presented(_))
-                && offer.status == ChallengeStatus::Pending
+        if let Stage::Presented(challenge) = &order.stage {
+            if offer.status == ChallengeStatus::Pending
+                && let Err(error) = offer.set_ready().await
             {
-                match offer.set_ready().await {
-                    // The validation has already failed, and the next poll learns why.
-                    Err(Error::Api(_)) if self.session.last().status == Some(200) => {}
-                    started => started?,
-                }
+                self.excuse(error, remote).await?;
             }
+            record.enter(Stage::Validating(challenge.clone()), self.session.now);
+            self.poll_later(record);
+            return Ok(());
+        }
+        if order.stage != Stage::Open {
             self.poll_later(record);
             return Ok(());
         }
@@ -235,6 +236,19 @@ impl Attempt<'_> {
         record.order = Some(Order { methods, ..order.clone() });
         record.enter(Stage::Offered(answer), self.session.now);
         Ok(())
+    }
+
+    /// Succeeds if a request to validate has failed only because the validation is running or over.
+    async fn excuse(&self, error: Error, remote: &mut instant_acme::Order) -> Result<(), Error> {
+        match (&error, self.session.last().status) {
+            (Error::Api(_), Some(200 | 409)) => Ok(()),
+            (Error::Api(_), Some(400))
+                if remote.refresh().await?.status != OrderStatus::Pending =>
+            {
+                Ok(())
+            }
+            _other => Err(error),
+        }
     }
 
     async fn publish(&self, record: &mut Record, txt: &Txt) -> Result<(), Fault> {

@@ -32,6 +32,9 @@ pub(crate) struct State {
     pub(crate) unanswered: Option<usize>,
     /// The type of error with which all validations fail.
     pub(crate) validation_error: Option<&'static str>,
+    /// Validations take time, during which challenges stay `pending`. A second request to validate ends that
+    /// time, and is refused.
+    pub(crate) is_slow: bool,
     pub(crate) refuses_replaces: bool,
     pub(crate) signs_other_key: bool,
     pub(crate) signs_other_name: bool,
@@ -144,6 +147,10 @@ impl State {
                 let number = self.orders.len() - 1;
                 return (201, format!("/order/{number}"), self.order(number));
             }
+            ["challenge", ..] if self.is_slow && self.orders[0].challenge.is_some() => {
+                self.orders[0].status = "ready";
+                return (400, String::new(), problem("malformed"));
+            }
             ["window", _id] => {
                 let (start, end) = self.window.unwrap();
                 json!({ "suggestedWindow": { "start": start, "end": end } })
@@ -174,7 +181,10 @@ impl State {
             "challenge" => {
                 let order = &mut self.orders[number];
                 assert_eq!(order.challenge.replace(kind.unwrap().to_string()), None);
-                order.status = if self.validation_error.is_some() { "invalid" } else { "ready" };
+                if !self.is_slow {
+                    order.status =
+                        if self.validation_error.is_some() { "invalid" } else { "ready" };
+                }
                 self.challenge(number, kind.unwrap())
             }
             "finalize" => {
@@ -206,7 +216,7 @@ impl State {
             "type": kind,
             "url": format!("{}/challenge/{number}/{kind}", self.url),
             "token": format!("token-{number}"),
-            "status": if is_tried { "processing" } else { "pending" },
+            "status": if is_tried && !self.is_slow { "processing" } else { "pending" },
             "error": self.validation_error.filter(|_| is_tried).map(problem),
         })
     }

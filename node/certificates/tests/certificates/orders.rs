@@ -53,6 +53,23 @@ async fn validation_waits_for_the_proxies() {
 }
 
 #[test(one_thread)]
+async fn a_validation_is_requested_once_and_a_refused_repetition_is_no_failure() {
+    let (ca, mut leader) = Ca::start().await;
+    ca.state().is_slow = true;
+    leader.work_until(|it| matches!(it.due(), Due::Present(_))).await;
+    leader.work().await;
+    let before = leader.record.clone();
+    for _poll in 0..3 {
+        leader.work().await;
+    }
+    assert_eq!(ca.state().requests.iter().filter(|it| it.starts_with("/challenge")).count(), 1);
+
+    leader.record = before;
+    leader.settle().await;
+    leader.certificate();
+}
+
+#[test(one_thread)]
 async fn the_loss_of_any_answer_or_result_yields_one_certificate() {
     let (whole, mut leader) = Ca::start().await;
     leader.settle().await;
@@ -61,7 +78,7 @@ async fn the_loss_of_any_answer_or_result_yields_one_certificate() {
 
     for case in 0..requests + steps {
         let (ca, mut leader) = Ca::start().await;
-        ca.state().unanswered = Some(case).filter(|_| case < requests);
+        ca.state().unanswered = (case < requests).then_some(case);
         leader.dies_after = Box::new(move |step| requests + step == case);
         leader.settle().await;
         if leader.record.acme.is_none() {
