@@ -15,7 +15,7 @@ use crate::scope::Scope;
 use crate::site::{Compiled, Site};
 use crate::table::{Challenge, Table};
 use crate::tasks::Targets;
-use crate::url::Scheme;
+use crate::url::{self, Scheme};
 
 /// How long the proxy waits after it could not accept a connection, for example for lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
@@ -33,8 +33,8 @@ pub struct Proxy {
 pub struct Faults {
     /// Routes, by their names. They answer 503.
     pub routes: Vec<(String, Error)>,
-    /// Certificates and challenges. Their hosts keep the certificates that they had.
-    pub certificates: Vec<Error>,
+    /// Certificates and challenges, by their first hosts. The hosts keep the certificates that they had.
+    pub certificates: Vec<(String, Error)>,
 }
 
 impl Proxy {
@@ -48,7 +48,9 @@ impl Proxy {
         targets.end_update();
 
         let answers = table.challenges.iter().filter_map(|challenge| match challenge.clone() {
-            Challenge::Http { host, token, answer } => Some(((host, token), answer)),
+            Challenge::Http { host, token, answer } => {
+                Some(((url::host_key(&host)?, token), answer))
+            }
             Challenge::Alpn { .. } => None,
         });
         self.site.memory.set_limit(table.settings.memory_bytes);

@@ -60,14 +60,18 @@ impl Served {
 impl Certificates {
     /// Reads the certificates of a table that are not among these. A host whose new certificate cannot be read
     /// keeps its last one.
-    pub(crate) fn updated(&self, table: &Table, errors: &mut Vec<Error>) -> Self {
+    pub(crate) fn updated(&self, table: &Table, errors: &mut Vec<(String, Error)>) -> Self {
         let mut new = Self::default();
         for source in &table.certificates {
             let keys = Vec::from_iter(source.hosts.iter().filter_map(|host| url::host_key(host)));
             let known = keys.iter().find_map(|key| self.by_key.get(key));
+            let name = source.hosts.first().cloned().unwrap_or_default();
             let served = match known.filter(|known| known.source == *source) {
                 Some(known) => Some(known.clone()),
-                None => Served::new(source).map_err(|error| errors.push(error)).ok().map(Rc::new),
+                None => Served::new(source)
+                    .map_err(|error| errors.push((name, error)))
+                    .ok()
+                    .map(Rc::new),
             };
             for key in keys {
                 if let Some(served) = served.as_ref().or_else(|| self.by_key.get(&key)) {
@@ -77,11 +81,13 @@ impl Certificates {
         }
         for challenge in &table.challenges {
             let Challenge::Alpn { host, identity } = challenge else { continue };
-            match read(identity) {
-                Ok(pair) => {
-                    drop(new.challenges.insert(host.clone(), server(pair, &[ACME_PROTOCOL])))
+            let key =
+                url::host_key(host).ok_or_else(|| "it is not a name or an address".to_owned());
+            match key.and_then(|key| Ok((key, read(identity)?))) {
+                Ok((key, pair)) => drop(new.challenges.insert(key, server(pair, &[ACME_PROTOCOL]))),
+                Err(reason) => {
+                    errors.push((host.clone(), Error::invalid("the challenge of", host, reason)))
                 }
-                Err(reason) => errors.push(Error::invalid("the challenge of", host, reason)),
             }
         }
         new

@@ -11,9 +11,8 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::FAREWELL;
 use crate::body::Received;
-use crate::memory::{BUFFER_BYTES, Expiry};
+use crate::memory::{BUFFER_BYTES, Expiry, FAREWELL};
 use crate::request::{self, Peer};
 
 pub(super) async fn serve(

@@ -12,10 +12,9 @@ use hyper::body::Body as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::FAREWELL;
 use crate::body::{Part, Received};
 use crate::http2::{FRAME_BUDGET, HEAD_BYTES, Paced, receive, send};
-use crate::memory::{BUFFER_BYTES, Expiry, WINDOW_BYTES};
+use crate::memory::{BUFFER_BYTES, Expiry, FAREWELL, WINDOW_BYTES};
 use crate::request::{self, Peer, STREAMS_MAX};
 use crate::scope::Scope;
 

@@ -1,5 +1,5 @@
-//! A socket that reads on after its shutdown. Closing it with unread data would reset the connection, and the client
-//! would lose a response like 413, which comes while it still sends.
+//! A socket that reads on after its shutdown. Closing it with unread data would reset the connection, and the
+//! client would lose a response like 413, which comes while it still sends.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -18,9 +18,6 @@ use crate::request::Peer;
 use crate::site::Site;
 use crate::url::Scheme;
 
-/// How long a silent connection gets to say goodbye.
-const FAREWELL: Duration = Duration::from_secs(1);
-
 /// The work for a new connection; `None` if there is no memory for it.
 pub(crate) fn admit(
     site: &Rc<Site>,

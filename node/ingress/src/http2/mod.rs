@@ -1,5 +1,6 @@
 //! HTTP/2 as clients and tasks both need it. It uses h2 without hyper, which would leave received frames in h2's
-//! queue while the other side is slow. Each of them holds a read buffer, and too many small ones end the connection.
+//! queue while the other side is slow. Each of them holds a read buffer, and too many small ones end the
+//! connection.
 
 mod inbox;
 mod paced;

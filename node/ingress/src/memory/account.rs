@@ -12,6 +12,9 @@ use tokio::time::{Instant, sleep_until};
 use super::crowd::customer;
 use super::ledger::{Holder, Ledger};
 
+/// How long a silent connection gets to say goodbye.
+pub(crate) const FAREWELL: Duration = Duration::from_secs(1);
+
 /// The memory of all connections.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {

@@ -34,8 +34,8 @@ pub(crate) struct Charge {
 }
 
 impl Share {
-    /// Whether a customer may have more. A full share closes a connection of a customer with clearly more requests,
-    /// so that the slow requests of a few cannot keep the others out.
+    /// Whether a customer may have more. A full share closes a connection of a customer with clearly more
+    /// requests, so that the slow requests of a few cannot keep the others out.
     fn admits(
         &self,
         ledger: &mut Ledger,

@@ -72,8 +72,8 @@ impl Ledger {
         holder.changed.notify_one();
     }
 
-    /// Takes memory for a connection that is not idle. It closes the longest idle ones for that, but first those of
-    /// a customer with clearly more. Otherwise a flood would displace new clients before their first request.
+    /// Takes memory for a connection that is not idle. It closes the longest idle ones for that, but first those
+    /// of a customer with clearly more. Otherwise a flood would displace new clients before their first request.
     pub(super) fn take(&mut self, holder: &Holder, bytes: usize) -> Option<()> {
         if self.available() < bytes {
             return None;

@@ -7,7 +7,7 @@ mod charge;
 mod crowd;
 mod ledger;
 
-pub(crate) use account::{Account, Expiry, Memory};
+pub(crate) use account::{Account, Expiry, FAREWELL, Memory};
 pub(crate) use charge::{Charge, Share, Shares};
 pub(crate) use crowd::customer;
 

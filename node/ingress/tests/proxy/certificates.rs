@@ -101,8 +101,8 @@ async fn a_renewal_closes_no_connection_and_a_broken_one_changes_nothing() {
     ] {
         let faults = rig.try_change(|table| table.certificates[0].identity = broken);
         assert_eq!(
-            (faults.certificates.len(), status(&rig, ("shop", &old), "shop").await),
-            (1, 200)
+            (&*faults.certificates[0].0, status(&rig, ("shop", &old), "shop").await),
+            ("shop", 200)
         );
     }
     rig.change(|table| table.certificates[0].identity = new.clone());
@@ -138,8 +138,8 @@ async fn challenges_are_answered_before_any_redirect_or_filter() {
     rig.change(|table| {
         table.routes[0].filters.clients = only([192, 0, 2, 7]);
         table.challenges = vec![
-            Challenge::Http { host: "shop".into(), token: "t".into(), answer: "t.key".into() },
-            Challenge::Alpn { host: "shop".into(), identity: special.clone() },
+            Challenge::Http { host: "Shop.".into(), token: "t".into(), answer: "t.key".into() },
+            Challenge::Alpn { host: "Shop.".into(), identity: special.clone() },
         ];
     });
     assert_eq!(rig.get("/.well-known/acme-challenge/t").await.text(), "t.key");
