@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Stopwatch, Swarm, spec, wait_until};
-use swarm_model::node::{Availability, Role};
+use swarm_model::node::{Availability, Reachability, Role};
 use swarm_native::types::{NodeEntry, Written};
 
 use crate::support::{LONG, SOON, fails};
@@ -109,6 +109,38 @@ async fn all_leave_one_after_another_and_the_last_one_by_force() -> Result<()> {
         ensure!(node.task_processes()?.is_empty(), "tasks of {} still run", node.dir.display());
     }
     Ok(())
+}
+
+#[test]
+async fn the_only_manager_that_is_up_keeps_its_role() -> Result<()> {
+    let mut cluster = Cluster::start(3, 0).await?;
+    let ids = cluster.ids().await;
+    let dir = cluster.nodes()[0].dir.clone();
+    let demote = async |number: usize| {
+        Swarm::at(&dir, &["node", "demote", &ids[number].to_string()]).run().await
+    };
+    let await_state = async |cluster: &Cluster, state: Reachability| {
+        wait_until("the third manager has its state", LONG, async || {
+            let nodes: Vec<NodeEntry> = cluster.client(0).get("/v1/nodes").await.ok()?;
+            let third = nodes.into_iter().find(|entry| entry.node.id == ids[2])?;
+            (third.node.status.reachability == state).then_some(())
+        })
+        .await
+    };
+    cluster.node(2).stop().await?;
+    await_state(&cluster, Reachability::Down).await?;
+    demote(1).await?.ok()?;
+    for refused in [demote(0).await?, Swarm::at(&dir, &["leave"]).run().await?] {
+        ensure!(
+            refused.code != 0 && refused.stderr.contains("keys could be lost"),
+            "{}",
+            refused.stderr
+        );
+    }
+
+    cluster.node(2).restart()?;
+    await_state(&cluster, Reachability::Ready).await?;
+    demote(0).await?.ok().map(drop)
 }
 
 /// The leaving managers transfer the leadership to each other. The last manager cannot leave. Its attempt to leave

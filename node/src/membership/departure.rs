@@ -22,6 +22,7 @@ use swarm_net::transport::Peer;
 use crate::core::Core;
 use crate::departure_tracker::Ended;
 use crate::leadership::Leadership;
+use crate::membership::succession;
 
 /// Time limit for moving the node's tasks. When the limit has passed, the node leaves anyway.
 const MOVE_TASKS: Duration = Duration::from_secs(30);
@@ -152,6 +153,9 @@ async fn part(
 ) -> Result<(), Failed> {
     if is_last_manager(core, node) {
         return Err(Failed::LastManager(node));
+    }
+    if let Some(reason) = succession::obstacle(core, node) {
+        return Err(Failed::Because(reason));
     }
     drain(core, node, actor).await?;
     give_up_vote(core, node).await?;

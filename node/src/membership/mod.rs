@@ -19,4 +19,5 @@ pub(crate) mod port_authority;
 pub(crate) mod reach;
 pub(crate) mod removal_notice;
 pub(crate) mod sealing;
+pub(crate) mod succession;
 pub(crate) mod tokens;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use swarm_gate::admission;
 use swarm_gate::backend::ProposeError;
 use swarm_model::command::{Command, Op};
+use swarm_model::node::Role;
 use swarm_model::outcome::Rejection;
 use swarm_model::tenant::Admission;
 use swarm_raft::{Applied, Error};
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 
 use super::permission;
 use crate::core::Core;
+use crate::membership::succession;
 
 /// The inner error says why the change is forbidden.
 pub(super) async fn propose(
@@ -24,6 +26,12 @@ pub(super) async fn propose(
     let left = || patience.saturating_sub(started.elapsed());
     let mut probed: Option<Applied> = None;
     loop {
+        if let Op::UpdateNode { id, spec, .. } = &command.op
+            && spec.role != Role::Manager
+            && let Some(reason) = succession::obstacle(core, *id)
+        {
+            return Ok(Err(reason));
+        }
         let verdict = {
             let view = core.consensus.view();
             let is_admin = match permission::check_user(
