@@ -154,9 +154,8 @@ async fn part(
     if is_last_manager(core, node) {
         return Err(Failed::LastManager(node));
     }
-    if let Some(reason) = succession::obstacle(core, node) {
-        return Err(Failed::Because(reason));
-    }
+    check_succession(core, node)?;
+
     drain(core, node, actor).await?;
     give_up_vote(core, node).await?;
     let op = swarm_gate::calls::node_removal::command(&core.consensus.view(), core.id, node, true);
@@ -177,6 +176,10 @@ fn is_last_manager(core: &Core, node: NodeId) -> bool {
     !view.nodes.values().any(|other| other.id != node && other.spec.role == Role::Manager)
 }
 
+fn check_succession(core: &Core, node: NodeId) -> Result<(), Failed> {
+    succession::obstacle(core, node).map_or(Ok(()), |reason| Err(Failed::Because(reason)))
+}
+
 /// Drains `node`, and waits up to [`MOVE_TASKS`] for its tasks to move to other nodes.
 async fn drain(core: &Core, node: NodeId, actor: &Actor) -> Result<(), Failed> {
     let deadline = Some(core.clock.now().after(MOVE_TASKS / 2));
@@ -191,6 +194,7 @@ async fn drain(core: &Core, node: NodeId, actor: &Actor) -> Result<(), Failed> {
 
 /// Demotes a leaving manager to a worker, and waits until the leader has removed it from the voters.
 pub(crate) async fn give_up_vote(core: &Core, node: NodeId) -> Result<(), Failed> {
+    check_succession(core, node)?;
     let own = Actor { node: core.id, uid: None, user: None };
     // A witness keeps its role, and loses its vote because it is leaving.
     if !core.consensus.view().nodes.is_witness(node) {

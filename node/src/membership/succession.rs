@@ -3,7 +3,7 @@
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Node, Reachability, Role};
-use swarm_net::gossip::StatusKey;
+use swarm_net::gossip::{Liveness, StatusKey};
 
 use crate::core::Core;
 
@@ -13,8 +13,11 @@ pub(crate) fn obstacle(core: &Core, node: NodeId) -> Option<String> {
     let is_manager = |it: &Node| it.spec.role == Role::Manager;
     let name = &view.nodes.get(&node).filter(|it| is_manager(it))?.description.hostname;
     let mut others = view.nodes.values().filter(|it| it.id != node && is_manager(it)).peekable();
+    // A leader without a majority cannot record a failure, but its proposals may still take effect later.
+    let members = core.gossip.members().borrow().clone();
     let is_away = |it: &Node| {
         it.status.reachability == Reachability::Down
+            || members.get(&it.id).is_some_and(|it| it.liveness == Liveness::Down)
             || core.gossip.status(it.id).contains_key(&StatusKey::Quarantine)
     };
     (others.peek().is_some() && others.all(|it| is_away(it))).then(|| {
