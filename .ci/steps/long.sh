@@ -142,7 +142,7 @@ run_alerts() {
 # Also orders from Pebble with node/certificates, whose DNS challenges go to Knot.
 run_https() {
     needs https knot
-    long_tests https::
+    long_tests https:: ^routes::
     SWARM_TESTS=all tests --workspace --test certificates real::
 }
 

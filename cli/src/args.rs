@@ -137,6 +137,8 @@ pub(crate) enum Command {
     LogSink(commands::log_sink::LogSink),
     #[command(subcommand)]
     Address(commands::address::Address),
+    #[command(subcommand)]
+    Route(commands::route::Route),
     DockerEnv(commands::docker_env::DockerEnv),
     Kubeconfig(commands::kubeconfig::Kubeconfig),
     Version(commands::version::Version),

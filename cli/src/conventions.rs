@@ -8,7 +8,7 @@ use clap::{Command, CommandFactory as _};
 use crate::args::Cli;
 
 /// Lists of things that belong to the cluster or to a machine.
-const WITHOUT_NAMESPACE: [&str; 14] = [
+const WITHOUT_NAMESPACE: [&str; 16] = [
     "address ls",
     "alert channel ls",
     "alert rule ls",
@@ -21,12 +21,14 @@ const WITHOUT_NAMESPACE: [&str; 14] = [
     "namespace ls",
     "network status",
     "node ls",
+    "route logs",
+    "route ls",
     "site ls",
     "site token ls",
 ];
 
 /// Nouns whose `ls --format json` shows all that there is. A stack has `services` and `ps` instead.
-const WITHOUT_INSPECT: [&str; 12] = [
+const WITHOUT_INSPECT: [&str; 13] = [
     "access-token",
     "alert",
     "alert channel",
@@ -34,6 +36,7 @@ const WITHOUT_INSPECT: [&str; 12] = [
     "backup",
     "context",
     "grant",
+    "route",
     "site token",
     "stack",
     "trust",

@@ -6,7 +6,10 @@ use clap::Command;
 const GROUPS: [(&str, &str); 8] = [
     ("Every day", "status stack service apply plan exec cp forward top dashboard"),
     ("Get started", "dev doctor init join join-token"),
-    ("Images, data and networks", "image registry volume secret config network balancer address"),
+    (
+        "Images, data and networks",
+        "image registry volume secret config network route balancer address",
+    ),
     ("Monitoring", "alert events metrics log-sink audit system info"),
     ("Nodes and the cluster", "node backup update upgrade rebalance recover leave start daemon"),
     (

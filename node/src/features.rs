@@ -59,7 +59,8 @@ impl Features {
         let metrics = Arc::new(Metrics { below: shipping.clone(), sampler: Default::default() });
         let (relay, sandbox, epoch_unclear, difference, order, peer_incarnations) =
             Default::default();
-        let overlay = Arc::new(Overlay { below: worker.clone(), relay, sandbox });
+        let overlay =
+            Arc::new(Overlay { below: worker.clone(), relay, sandbox, silent: Default::default() });
         let (problem_source, sandbox) = (Default::default(), overlay.sandbox.clone());
         Self {
             sessions: Arc::new(Sessions { below: custody.clone(), upgrader }),

@@ -28,6 +28,7 @@ mod federation;
 pub mod fuzz;
 pub mod identity;
 mod images;
+pub mod ingress;
 pub mod keys;
 pub mod leader;
 pub mod leadership;

@@ -129,7 +129,8 @@ pub(crate) async fn clean_up(dir: &Path, disposal: Disposal) -> Result<Ended, Da
         end_tasks(&builds).await;
     }
     swarm_agent::data::volume_mounts::clean_up(&dir).await;
-    let networks = dir.clone();
+    let (routes, networks) = (dir.clone(), dir.clone());
+    Blocking::Threads.run(move || crate::ingress::end(&routes)).await;
     Blocking::Threads.run(move || network::clean_up(&networks)).await;
     // Ignore errors, because most nodes have no in-memory directory.
     swarm_agent::inputs::retain(&dir, &[]);
@@ -239,6 +240,7 @@ fn support_tasks(
         if rustix::process::geteuid().is_root() {
             core.tasks
                 .spawn("networks", network::run(all.overlay.clone(), listen, frontend.traffic()));
+            core.tasks.spawn("routes", crate::ingress::run(all.overlay.clone()));
         }
         core.tasks.spawn("node addresses", network::node_addresses::run(all.overlay.clone()));
         core.tasks.spawn("proxy", proxy::run(all.proxying.clone(), listen));

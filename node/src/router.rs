@@ -194,6 +194,9 @@ fn member(all: Arc<Features>, peer: Peer, method: Method, body: Bytes) -> Answer
         Method::LogSinkTarget => {
             async move { shipping::calls::serve_target(&core, peer.role, &body).await }.boxed()
         }
+        Method::RouteKeys => {
+            async move { crate::ingress::keys::serve(&core, peer.node_id, &body).await }.boxed()
+        }
         Method::LogSinkStatus => {
             async move { Ok(shipping::calls::serve_status(&all.shipping)) }.boxed()
         }

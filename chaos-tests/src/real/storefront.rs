@@ -36,9 +36,22 @@ impl Storefront {
     /// # Errors
     /// When a step fails.
     pub async fn start(nodes: usize) -> Result<Self> {
+        let this = Self::without_service(&vec![Role::Manager; nodes]).await?;
+        this.run(0, "network create --ipv6 shop").await?;
+        let web = "service create --name web --mode global --network shop -p 80:80 -e PAGE=web app:1 /bin/app";
+        this.run(0, web).await?;
+        Ok(this)
+    }
+
+    /// Starts nodes with these roles, and imports the image. The first one creates the cluster.
+    ///
+    /// # Errors
+    /// When a step fails.
+    pub async fn without_service(roles: &[Role]) -> Result<Self> {
+        let nodes = roles.len();
         let mut this = Self { site: Site::build(nodes + 1)?, cluster: Cluster::isolated()? };
-        for number in 0..nodes {
-            this.site.start(&mut this.cluster, (number > 0).then_some(Role::Manager)).await?;
+        for (number, role) in roles.iter().enumerate() {
+            this.site.start(&mut this.cluster, (number > 0).then_some(*role)).await?;
         }
         for number in 0..=nodes {
             this.on(number, &format!("ip address add fd66::{}/64 dev lan nodad", number + 1))?;
@@ -47,9 +60,6 @@ impl Storefront {
         }
         let image = busybox(this.cluster.scratch(), "app", Self::SERVER)?;
         this.run(0, &format!("image import {} app:1", image.display())).await?;
-        this.run(0, "network create --ipv6 shop").await?;
-        let web = "service create --name web --mode global --network shop -p 80:80 -e PAGE=web app:1 /bin/app";
-        this.run(0, web).await?;
         Ok(this)
     }
 

@@ -6,20 +6,16 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use swarm_chaos::real::site::Site;
 use swarm_chaos::real::{Cluster, Output, busybox, swarm, wait_until};
-use swarm_testing::Need;
-use tokio::process::Child;
 
 use crate::networks::run;
 use crate::on_machine::{command, output};
+use crate::pebble::{self, TOOLS};
 use crate::support::LONG;
-
-const TOOLS: Need = Need::Installed("https/bin");
 
 const DOMAIN: &str = "www.example.org";
 const NODE: &str = "10.66.0.1";
@@ -34,34 +30,6 @@ async fn curl(site: &Site, dir: &Path, line: &str) -> Result<Output> {
         curl.args(["--resolve", &format!("{DOMAIN}:{port}:{NODE}")]);
     }
     output(curl.args(line.split(' '))).await
-}
-
-/// Starts Pebble and its DNS server. Writes the certificate of Pebble's API to `api.pem`, and the root of the
-/// certificates that Pebble issues to `root.pem`.
-async fn start_pebble(site: &Site, tools: &Path, dir: &Path) -> Result<[Child; 2]> {
-    let request = format!(
-        "req -x509 -newkey rsa:2048 -nodes -keyout api.key -out api.pem -subj /CN=pebble \
-         -addext subjectAltName=IP:{PEBBLE}"
-    );
-    output(command(site, 1, "openssl").current_dir(dir).args(request.split(' '))).await?.ok()?;
-    let config = json!({ "pebble": {
-        "listenAddress": format!("{PEBBLE}:14000"),
-        "managementListenAddress": format!("{PEBBLE}:15000"),
-        "certificate": "api.pem", "privateKey": "api.key", "httpPort": 80, "tlsPort": 443,
-    } });
-    fs::write(dir.join("pebble.json"), config.to_string())?;
-    let mut dns = command(site, 1, tools.join("pebble-challtestsrv"));
-    dns.args(["-defaultIPv4", NODE, "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="]);
-    let mut pebble = command(site, 1, tools.join("pebble"));
-    pebble.current_dir(dir).args(["-config", "pebble.json", "-dnsserver", "127.0.0.1:8053"]);
-    pebble.env("PEBBLE_VA_NOSLEEP", "1").env("PEBBLE_WFE_NONCEREJECT", "0");
-    let servers = [dns.stdout(Stdio::null()).spawn()?, pebble.stdout(Stdio::null()).spawn()?];
-    let root = format!("--cacert api.pem --output root.pem https://{PEBBLE}:15000/roots/0");
-    wait_until("Pebble serves its root", LONG, async || {
-        curl(site, dir, &root).await.ok()?.ok().ok()
-    })
-    .await?;
-    Ok(servers)
 }
 
 /// Deploys the example. A second file puts the programs into the stand-ins for its images, and makes Traefik trust
@@ -119,7 +87,7 @@ async fn traefik_gets_a_certificate_and_keeps_it_in_its_next_task() -> Result<()
     site.start(&mut cluster, None).await?;
     cluster.settled().await?;
     let (node, dir) = (cluster.nodes()[0].dir.clone(), cluster.scratch());
-    let [_dns, mut pebble] = start_pebble(&site, &tools, dir).await?;
+    let [_dns, mut pebble] = pebble::start(&site, 1, NODE, dir).await?;
     deploy(&site, &tools, &node, dir).await?;
     let issued = certificate(&site, &node, dir).await?;
 

@@ -103,6 +103,7 @@ impl Init {
                 default_network: self.default_network,
                 api_listen: false,
                 oidc: None,
+                routing: None,
             },
             labels: self.node.labels(),
             offers: self.node.offers.offers(),

@@ -43,6 +43,8 @@ pub(crate) mod plan;
 pub(crate) mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod registry;
+pub(crate) mod route;
+mod routing_options;
 pub(crate) mod service;
 mod shared;
 pub(crate) mod site;
@@ -279,6 +281,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Trust(command) => Box::pin(command.run(global)).await,
         Command::Audit(command) => Box::pin(command.run(global)).await,
         Command::Address(command) => Box::pin(command.run(global)).await,
+        Command::Route(command) => Box::pin(command.run(global)).await,
         Command::LogSink(command) => Box::pin(command.run(global)).await,
         Command::DockerEnv(command) => Box::pin(command.run(global)).await,
         Command::Kubeconfig(command) => Box::pin(command.run(global)).await,

@@ -16,6 +16,7 @@ use swarm_native::types::{PortInfo, Written};
 use crate::client::Client;
 use crate::commands::autolock::{self, AutolockOptions};
 use crate::commands::guard::Guard;
+use crate::commands::routing_options::RoutingOptions;
 use crate::commands::text_file;
 use crate::exit::{Exit, Failure};
 use crate::output;
@@ -27,6 +28,7 @@ use crate::output;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm update --max-voters 3\n  \
+    swarm update --acme-email ops@example.org\n  \
     swarm update --api-listen on\n  \
     swarm update --autolock tpm,peers\n  \
     swarm update --default-network isolated\n  \
@@ -59,6 +61,8 @@ struct Changes {
     api_listen: Option<bool>,
     #[command(flatten)]
     oidc: OidcChanges,
+    #[command(flatten)]
+    routing: RoutingOptions,
     /// Number of ended tasks kept in each slot
     #[arg(long, value_name = "N")]
     task_history_limit: Option<u32>,
@@ -203,8 +207,8 @@ fn body(old: &ClusterSpec, spec: &ClusterSpec) -> Value {
     if let Some(fields) = body.as_object_mut() {
         let is_newer = |name: &str| matches!(name, "Timing" | "DefaultNetwork" | "ApiListen");
         fields.retain(|name, value| !is_newer(name) || *value != old[name.as_str()]);
-        if old.get("Oidc").is_some() {
-            fields.entry("Oidc").or_insert(Value::Null);
+        for name in ["Oidc", "Routing"].into_iter().filter(|name| old.get(name).is_some()) {
+            fields.entry(name).or_insert(Value::Null);
         }
     }
     body
@@ -223,6 +227,7 @@ impl Changes {
             default_network: self.default_network.unwrap_or(old.default_network),
             api_listen: self.api_listen.unwrap_or(old.api_listen),
             oidc: self.oidc.applied(old.oidc.as_deref())?,
+            routing: self.routing.applied(old.routing.as_deref())?,
         })
     }
 

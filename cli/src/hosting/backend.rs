@@ -314,7 +314,11 @@ async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
         Err(failure) => Err(failure),
     };
     let dir = data_dir.to_owned();
-    Blocking::Threads.run(move || swarm_node::network::end_data_plane(&dir)).await;
+    let end = move || {
+        swarm_node::ingress::end(&dir);
+        swarm_node::network::end_data_plane(&dir);
+    };
+    Blocking::Threads.run(end).await;
     stopped
 }
 

@@ -244,6 +244,8 @@ methods! {
     LogSinkTarget = 70, Rpc Unary NoWitness;
     /// The callee's progress with each log sink.
     LogSinkStatus = 71, Rpc Unary NoWitness;
+    /// The certificate of a routed host, with its key.
+    RouteKeys = 72, Rpc Unary NoWitness;
     /// Searches the callee's audit log.
     Audit = 53, Rpc Unary Manager;
     /// Signs a token of a service account. A worker gets only the tokens of its own tasks.

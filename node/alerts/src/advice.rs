@@ -43,6 +43,7 @@ verbs! {
     InspectVolume    "volume inspect"                     true;
     NetworkStatus    "network status"                     false;
     NodeTasks        "node ps"                            true;
+    Routes           "route ls"                           false;
     Secrets          "secret ls"                          false;
     ServiceLogs      "service logs"                       true;
     ServiceRuns      "service runs"                       true;

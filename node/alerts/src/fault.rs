@@ -41,6 +41,8 @@ pub enum Fault {
         /// Whether another device uses it.
         is_taken: bool,
     },
+    /// The HTTP proxy does not serve all routes, for this reason.
+    Proxy(String),
     /// This manager cannot use the identity provider.
     Provider {
         /// Its URL.

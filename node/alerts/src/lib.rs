@@ -24,6 +24,7 @@ mod policy;
 mod problem;
 mod restarts;
 mod returns;
+mod routes;
 mod service;
 mod slot;
 mod starts;

@@ -31,6 +31,8 @@ const OF_LEADER: [AlertRule; 2] = [AlertRule::SecretExpiring, AlertRule::Address
 /// What helps with a read-only disk.
 pub(crate) const REPAIR: &str =
     "Look for disk errors in the kernel's log, check the file system, and mount it for writing.";
+const FREE_PORTS: &str = "Free its ports and open them in the firewall, or choose others with the options \
+    --http-port and --https-port of `swarm update`. For other causes, read the node's log.";
 
 /// A file system with data of the node or of its tasks.
 #[derive(Debug, Clone, Default)]
@@ -245,6 +247,10 @@ impl Report<'_> {
                 let texts: [&str; _] =
                     [&format!("No node holds the floating address {address}"), why, step];
                 self.add((AlertRule::AddressUnheld, ""), texts, Verb::Addresses.alone());
+            }
+            Fault::Proxy(why) => {
+                let texts = ["does not serve HTTP routes", why, FREE_PORTS];
+                self.add((AlertRule::RouteBlocked, ""), texts, Verb::Routes.alone());
             }
             Fault::Provider { issuer, why } => {
                 let texts: [&str; _] = [

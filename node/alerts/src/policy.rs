@@ -146,6 +146,8 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::ObjectPending => "a Kubernetes object lacks what it needs",
         AlertRule::DataDiverged => "a snapshot may have writes that its volume lacks",
         AlertRule::LinkLossy => "#% of the packets between two nodes are lost",
+        AlertRule::RouteBlocked => "the HTTP proxy of a node lacks a port, or does not run",
+        AlertRule::RouteCertificate => "the certificate of a route cannot be issued or renewed",
     };
     text.replace('#', &threshold.to_string())
 }

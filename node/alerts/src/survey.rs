@@ -16,7 +16,7 @@ use crate::policy::Policy;
 use crate::restarts::Ends;
 use crate::service::{Examination, QUOTAS};
 use crate::slot::{Lapses, idle_dependencies};
-use crate::{cluster, crowding, data, expiry, problem};
+use crate::{cluster, crowding, data, expiry, problem, routes};
 
 /// Follows the views of one cluster.
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ impl Survey {
         }
         let mut all = nodes::problems(view, announced);
         all.extend(cluster::of_channels(&view.alerts).chain(self.timeless.iter().cloned()));
-        all.extend(expiry::of_tokens(view, now));
+        all.extend(expiry::of_tokens(view, now).chain(routes::of_certificates(view, now)));
         all.retain(|it| Policy(&view.alerts).rule(it.rule, None).enabled);
         if !view.backups.contains_key(&swarm_model::backup::CLUSTER) {
             all.extend(problem::of_backups(&view.alerts, now));

@@ -13,6 +13,7 @@ mod headers;
 mod http2;
 mod matcher;
 mod memory;
+pub mod process;
 mod proxy;
 pub mod report;
 mod request;

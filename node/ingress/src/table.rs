@@ -141,6 +141,15 @@ pub enum Challenge {
     },
 }
 
+impl Challenge {
+    /// Names the challenge without telling its answer.
+    pub fn mark(&self) -> u64 {
+        let (Self::Http { answer: text, .. }
+        | Self::Alpn { identity: Identity { chain: text, .. }, .. }) = self;
+        swarm_model::fnv::hash64(text.bytes())
+    }
+}
+
 /// What applies to all routes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -150,12 +150,14 @@ impl Change {
             floating_ports,
             metered,
             identities,
+            has_http_proxy,
         } = new;
         let is_alike = (&closed.own, closed.tunnels, ipv6)
             == (&old.closed.own, old.closed.tunnels, &old.ipv6)
             && (tenants, sandbox) == (&old.tenants, &old.sandbox)
             && (has_guards, guarded_ports, node_access)
                 == (&old.has_guards, &old.guarded_ports, &old.node_access)
+            && *has_http_proxy == old.has_http_proxy
             && (floating, floating_ports) == (&old.floating, &old.floating_ports);
         let (exchanged, none) = (is_alike.then(|| exchanged(old, new))??, Services::new());
         let of_network = |(id, new): (&ObjectId, &Network)| {

@@ -135,7 +135,7 @@ pub enum Response {
 
 /// The revision of the messages that describe a topology. It tells apart builds with the same version. It
 /// must stay below 32, where the first bytes of JSON begin.
-pub const PROTOCOL: u8 = 10;
+pub const PROTOCOL: u8 = 11;
 
 /// Keys are replaced after this time.
 pub(crate) const KEY_LIFETIME: Duration = Duration::from_secs(3600);

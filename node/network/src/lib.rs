@@ -41,14 +41,14 @@ pub mod topology;
 pub use change::Change;
 pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Credentials, Start, Ticket};
-pub use listen::listen_inside;
+pub use listen::{listen_inside, namespace_file};
 pub use occupant::{Publisher, occupant, occupant_at};
 pub use plane::{
     ARGUMENT, StandIn, has_addresses, interface, is_running, parse_mac, readdress,
     remove_leftovers, remove_saved_tables, set_mac,
 };
 pub use program::run_if_asked;
-pub use start::{Started, start};
+pub use start::{Started, start, start_beside};
 pub use topology::hostname;
 
 /// The file in the data plane's directory with the reason for a failed start or a crash.

@@ -1,4 +1,4 @@
-//! Starts the processes that outlive the daemon: the data plane, and the endpoint holder.
+//! Starts the processes that outlive the daemon: the data plane, the endpoint holder and the HTTP proxy.
 
 use std::io;
 use std::net::SocketAddr;
@@ -44,6 +44,14 @@ pub(crate) fn endpoint_holder(
 ) -> io::Result<()> {
     let name = crate::endpoint_holder::ARGUMENT;
     spawn(name, Command::new(program).arg(name).args(places).stdin(socket)).map(drop)
+}
+
+/// Starts this program again with the arguments `name` and `places`, and with a control socket as its input.
+///
+/// # Errors
+/// When the program cannot be executed.
+pub fn start_beside(name: &str, places: &[PathBuf], socket: OwnedFd) -> io::Result<()> {
+    spawn(name, Command::new("/proc/self/exe").arg(name).args(places).stdin(socket)).map(drop)
 }
 
 fn spawn(name: &str, command: &mut Command) -> io::Result<Started> {

@@ -65,6 +65,8 @@ pub struct Topology {
     pub metered: BTreeSet<NodeId>,
     /// The peers that can agree on keys without their daemons.
     pub identities: BTreeMap<NodeId, Identity>,
+    /// Whether the nodes run an HTTP proxy, which connects to tasks from the containers' network.
+    pub has_http_proxy: bool,
 }
 
 /// The key of a node, and its start number in the cluster state.
@@ -138,7 +140,7 @@ impl Topology {
 
     /// Whether connections may enter the networks from a host.
     pub(crate) fn has_outside_clients(&self) -> bool {
-        !self.ports.is_empty() || self.node_access.is_some()
+        !self.ports.is_empty() || self.node_access.is_some() || self.has_http_proxy
     }
 
     /// The subnets of the LANs.

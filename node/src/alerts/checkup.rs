@@ -36,7 +36,7 @@ use crate::worker::Worker;
 use crate::{network, remote};
 
 /// The rules that a checkup has facts for.
-pub(super) const RULES: [AlertRule; 9] = [
+pub(super) const RULES: [AlertRule; 10] = [
     AlertRule::Doctor,
     AlertRule::Certificate,
     AlertRule::KernelLimit,
@@ -46,6 +46,7 @@ pub(super) const RULES: [AlertRule; 9] = [
     AlertRule::AddressUnheld,
     AlertRule::SecretExpiring,
     AlertRule::ProviderFailing,
+    AlertRule::RouteBlocked,
 ];
 /// How long the leader waits for another node.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -102,6 +103,10 @@ pub(super) async fn run(
     }
     if leads && !view.floating().is_empty() && is_on(AlertRule::AddressUnheld) {
         facts.faults.extend(unheld_address(worker, view).await);
+    }
+    if is_on(AlertRule::RouteBlocked) {
+        let problems = crate::ingress::report::state(worker).await.unwrap_or_default().problems;
+        facts.faults.extend((!problems.is_empty()).then(|| Fault::Proxy(problems.join("; "))));
     }
     let is_manager = view.nodes.get(&worker.id).is_some_and(|it| it.spec.role == Role::Manager);
     if let Some(spec) = view.cluster.as_ref().and_then(|it| it.spec.oidc.as_deref())

@@ -79,6 +79,7 @@ pub(crate) async fn run(metrics: Arc<Metrics>) {
                 authority::run(&metrics).boxed(),
                 port_authority::run(&metrics).boxed(),
                 lineage::run(&metrics).boxed(),
+                crate::ingress::certificates::run(&metrics).boxed(),
                 released_volumes::run(&metrics).boxed(),
                 transfers::run(&metrics, term).boxed(),
                 crate::data::volume_backup::inheritance::run(&metrics).boxed(),

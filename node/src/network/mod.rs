@@ -216,9 +216,16 @@ async fn follow(overlay: &Overlay, listen: SocketAddr, read: Reader, told: watch
 }
 
 /// Passes on what has changed in the status of the data plane.
-async fn hear(core: &Core, reported: &mut String, told: &watch::Sender<u64>) {
+async fn hear(core: &Overlay, reported: &mut String, told: &watch::Sender<u64>) {
     let status = status(core).await;
     status.iter().for_each(|it| taken_ports::tell(core, &it.taken_ports, reported));
+    let silent = status
+        .iter()
+        .flat_map(|it| &it.peers)
+        .filter(|(_, it)| it.is_silent)
+        .map(|(id, _)| *id)
+        .collect();
+    core.silent.send_if_modified(|known| std::mem::replace(known, silent) != *known);
     told.send_if_modified(|_| status.is_none_or(|it| it.peers.values().any(|it| it.wants_key)));
 }
 

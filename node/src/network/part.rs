@@ -1,5 +1,10 @@
 //! The state of [`Overlay`].
 
+use std::collections::BTreeSet;
+
+use swarm_model::id::NodeId;
+use tokio::sync::watch;
+
 use crate::core::part;
 use crate::network::relay::Relay;
 use crate::network::sandbox::Sandbox;
@@ -12,5 +17,7 @@ part! {
         relay: Relay,
         /// The addresses that sandboxed tenants must not reach, and their containers that are not tasks.
         sandbox: Sandbox,
+        /// The nodes that do not answer the data plane.
+        silent: watch::Sender<BTreeSet<NodeId>>,
     }
 }

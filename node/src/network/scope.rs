@@ -73,6 +73,7 @@ impl Differences {
         let cluster = |view: &View| view.cluster.as_ref().map(|it| it.id);
         if cluster(old) != cluster(new)
             || old.floating() != new.floating()
+            || old.has_routes() != new.has_routes()
             || old.namespaces.all().diff(new.namespaces.all()).next().is_some()
         {
             return None;

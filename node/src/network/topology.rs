@@ -16,6 +16,7 @@ use swarm_model::network::NetworkSpec;
 use swarm_model::node::Node;
 use swarm_model::object::Declaration as _;
 use swarm_model::ordering::{IntoMap as _, OrderBy as _};
+use swarm_model::port::Protocol;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
@@ -66,6 +67,7 @@ pub(super) fn with_nodes(rest: Topology, view: &View, own: NodeId) -> Topology {
         identities: others().filter_map(|it| Some((it.id, identity(it)?))).collect(),
         floating: floating::of(view, own),
         node_access: node_access(view, own),
+        has_http_proxy: view.has_routes(),
         ..rest
     }
 }
@@ -200,7 +202,14 @@ fn local(
     // Only ingress ports are exposed to other nodes. A port that is published on this node alone may be bound to a
     // loopback address, and must stay unreachable from other nodes.
     let ports = task.ports().iter().filter(|port| port.is_ingress());
-    let ports = ports.map(|port| (port.protocol, port.target)).collect();
+    let service = view.services.get(&task.service).filter(|it| !it.removing);
+    let routed = service
+        .into_iter()
+        .flat_map(|it| it.spec.routes.iter().map(|route| view.routed_port(it, route, task)));
+    let ports = ports
+        .map(|port| (port.protocol, port.target))
+        .chain(routed.map(|it| (Protocol::Tcp, it)))
+        .collect();
     // Links are read from the service, not the task, so that removing a link affects the running container.
     let links =
         view.services.get(&task.service).map(|it| StandaloneOptions::of(&it.template).links);

@@ -61,6 +61,12 @@ pub(crate) async fn serve(
             "only managers may probe a LAN".to_owned(),
         ));
     }
+    if matches!(question, Question::RouteRequests) && caller != Role::Manager {
+        return Err(Refusal::new(
+            RefusalCode::NotAllowed,
+            "only managers may read the requests of other nodes",
+        ));
+    }
     let found = measure(worker, question).await;
     let text = found.and_then(|it| serde_json::to_vec(&it).map_err(|error| error.to_string()));
     text.map(Bytes::from).map_err(|why| Refusal::new(RefusalCode::Unavailable, why))
@@ -105,6 +111,10 @@ async fn measure(worker: &Arc<Worker>, question: Question) -> Result<Checkup, St
         Question::Storage(tenants) => {
             let used = |name| worker.storage.usage(&name).map(|(_quota, bytes)| (name, bytes));
             found.storage = tenants.into_iter().filter_map(used).collect();
+        }
+        Question::Routes => found.routes = crate::ingress::report::state(worker).await,
+        Question::RouteRequests => {
+            found.route_requests = crate::ingress::report::requests(worker).await
         }
         Question::Kubeconfig => {
             let cluster = worker.consensus.view().cluster.as_ref().map(|it| it.id);

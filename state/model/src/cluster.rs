@@ -11,6 +11,7 @@ use crate::epoch::Epoch;
 use crate::id::{ClusterId, NodeId, SealingKeyId, TokenId};
 use crate::meta::Meta;
 use crate::node::Role;
+use crate::route::RoutingSpec;
 use crate::spec_error::SpecError;
 use crate::timing::Timing;
 use crate::traffic::AddressRange;
@@ -89,6 +90,9 @@ pub struct ClusterSpec {
     /// The identity provider for `swarm login`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<Box<OidcSpec>>,
+    /// The settings of HTTP routes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routing: Option<Box<RoutingSpec>>,
 }
 
 impl Default for ClusterSpec {
@@ -103,6 +107,7 @@ impl Default for ClusterSpec {
             default_network: DefaultNetwork::Host,
             api_listen: false,
             oidc: None,
+            routing: None,
         }
     }
 }
@@ -122,6 +127,7 @@ impl ClusterSpec {
         if self.max_voters.is_multiple_of(2) || self.max_voters > 7 {
             return Err(SpecError::new("MaxVoters", "must be 1, 3, 5 or 7"));
         }
+        self.routing.as_deref().map_or(Ok(()), RoutingSpec::validate)?;
         self.oidc.as_deref().map_or(Ok(()), OidcSpec::validate)
     }
 }

@@ -70,6 +70,10 @@ pub enum Feature<'a> {
     Prioritized,
     /// A service names an image with this digest.
     Digest(&'a str),
+    /// A service has an HTTP route.
+    Routed,
+    /// A service has an HTTP route with this host.
+    Host(&'a str),
 }
 
 /// A service's name in lower case, and `web` if the name is like `tasks.web` or `web.1`. Two services can share a
@@ -142,10 +146,12 @@ impl Features {
             all.extend(images.filter_map(|it| Some(hash(Feature::Digest(it.rsplit_once('@')?.1)))));
             all.extend(templates(service).flat_map(binds).map(hash));
             all.extend(of_owner(&service.spec.owner));
+            all.extend(service.spec.routes.iter().map(|it| hash(Feature::Host(&it.host))));
             let mode = service.spec.mode;
             let is_global = matches!(mode, ServiceMode::Global {} | ServiceMode::GlobalJob {});
             let flags = [
                 (Feature::Removing, service.removing),
+                (Feature::Routed, !service.spec.routes.is_empty()),
                 (Feature::FollowsNodes, is_global || service.is_rolling()),
                 (Feature::Standalone, service.template.standalone().is_some()),
                 (Feature::Stopped, mode == ServiceMode::Replicated { replicas: 0 }),

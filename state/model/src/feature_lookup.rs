@@ -10,6 +10,7 @@ use crate::id::{ObjectId, ServiceId, TaskId};
 use crate::meta::Version;
 use crate::object::{Declaration as _, Object};
 use crate::ordering::OrderBy as _;
+use crate::port::HostPort;
 use crate::service::Service;
 use crate::task::Task;
 use crate::task_template::TaskTemplate;
@@ -64,6 +65,18 @@ impl View {
     /// The spec of an object; `None` unless it is a balancer.
     pub fn balancer(&self, id: ObjectId) -> Option<&BalancerSpec> {
         BalancerSpec::of(&self.objects.get(&id)?.spec)
+    }
+
+    /// The ports with this number that any service, balancer or task publishes.
+    pub fn published_at(&self, number: u16) -> BTreeSet<HostPort> {
+        let services =
+            self.services_with(Feature::Port(number)).filter(|service| !service.removing);
+        let services = services.flat_map(|it| it.spec.task_template.ports.iter().copied());
+        let balancers = self.balancers_at(number).flat_map(|(_, balancer)| balancer.published());
+        let tasks = self.tasks_with(Feature::Port(number)).filter(|task| task.holds_node());
+        let tasks = tasks.flat_map(|task| task.ports().iter().copied());
+        let all = services.chain(balancers).chain(tasks);
+        all.filter(|it| it.published == number).map(|it| it.host()).collect()
     }
 
     /// The balancers that may publish a port with this number.

@@ -95,6 +95,7 @@ pub mod resource;
 pub mod resources;
 pub mod restart;
 pub mod rollout;
+pub mod route;
 pub mod run_rules;
 pub mod runtime;
 pub mod schedule;

@@ -31,6 +31,7 @@ impl ServiceSpec {
         self.settle_volume_names();
         texts(&mut self.task_template).for_each(|text| *text = template::stored(text));
         self.task_template.runtime.program_mut().references_mut().for_each(complete);
+        self.settle_routes();
         self.task_template.settle_ingress();
         self.prune_ipv4_only_ports();
         self.note_empty_values();

@@ -19,6 +19,8 @@ pub const COPIES: &str = "data/";
 pub const UNREAD_KEYS: &str = "autolock/unread/";
 /// Begins the keys for the releases of stacks, the progress of hooks, and the backups that users have started.
 pub const DEPLOYS: &str = "deploy/";
+/// Begins the keys for the certificates of HTTP routes.
+const ROUTES: &str = "route/";
 
 /// All records, by key. A key is a path, such as `site/berlin-7`.
 pub type Records = OrdMap<Arc<str>, Arc<Record>>;
@@ -78,7 +80,7 @@ pub fn holder(key: &str) -> Option<(ObjectId, NodeId)> {
 /// Whether a hub or a site has stored a record.
 pub fn has_federation(records: &Records) -> bool {
     let mut next = records.get_min().map(|(key, _)| key);
-    for other in [UNREAD_KEYS, COPIES, DEPLOYS] {
+    for other in [UNREAD_KEYS, COPIES, DEPLOYS, ROUTES] {
         if next.is_some_and(|key| key.starts_with(other)) {
             next = records.get_next(format!("{other}{}", char::MAX).as_str()).map(|(key, _)| key);
         }

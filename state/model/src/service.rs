@@ -25,6 +25,7 @@ use crate::port::Port;
 use crate::port::PortList;
 use crate::restart::{RestartCondition, RestartPolicy};
 use crate::rollout::RolloutSpec;
+use crate::route::RouteSpec;
 use crate::run_rules::RunRules;
 use crate::schedule::{ScheduleSpec, ScheduleState};
 use crate::share::Share;
@@ -172,6 +173,9 @@ pub struct ServiceSpec {
     /// Whether the service's owner has left its tasks behind. They keep running, but no further task gets a node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_orphaned: bool,
+    /// The HTTP routes that lead to the tasks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<RouteSpec>,
 }
 
 impl ServiceSpec {
@@ -211,6 +215,7 @@ impl ServiceSpec {
             task_metadata: TaskMetadata::default(),
             slot_volumes: Vec::new(),
             is_orphaned: false,
+            routes: Vec::new(),
         }
     }
 
@@ -232,6 +237,7 @@ impl ServiceSpec {
         }
         self.slot_volumes.iter().try_for_each(SlotVolumeSpec::validate)?;
         self.validate_standalone()?;
+        self.validate_routes()?;
         self.validate_autoscale()?;
         self.validate_dependencies()?;
         if self.priority.0 > PRIORITY_MAX {
@@ -389,6 +395,7 @@ impl ServiceSpec {
         let rules = self.slot_volumes.iter().map(SlotVolumeSpec::weight).chain(rules);
         let lists = dependencies.chain(rules).sum::<usize>()
             + self.failover.weight()
+            + self.routes.iter().map(RouteSpec::weight).sum::<usize>()
             + self.task_metadata.weight();
         weight(&self.all_labels()) + self.task_template.weight() + lists
     }

@@ -81,6 +81,8 @@ impl Machine {
             cluster.port_authority = None;
             cluster.limited_tokens.clear();
             cluster.floating.clear();
+            // Its orders would use up the limits of the original cluster's names.
+            cluster.spec.routing.iter_mut().for_each(|it| it.acme_email.clear());
             // The ids stay, because tasks wait for the data of these nodes.
             cluster.left_out.values_mut().for_each(String::clear);
         }

@@ -11,6 +11,7 @@ use swarm_model::placement::{
 };
 use swarm_model::port::{HostPort, Port};
 use swarm_model::resources::DEVICE_PREFIX;
+use swarm_model::route::RouteSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_native::types::NodeEntry;
 use swarm_options::{generic, key_value, publish};
@@ -66,6 +67,17 @@ pub(super) struct Lists {
             first port in $PORT"
     )]
     ports: Vec<Port>,
+    /// Serve HTTP and HTTPS for a host on every node; the program listens on PORT; may be repeated
+    #[arg(
+        long = "route",
+        value_name = "HOST[/PATH][:PORT]",
+        help_heading = "Network",
+        long_help = "Serve HTTP and HTTPS for a host on every node; may be repeated. The program \
+            listens on PORT, by default the target of its only published port, or else 80. \
+            Options follow after commas: h2c, strip-path, sticky, gzip, redirect=on|off, \
+            allow=ADDRESS[/BITS], max-body=SIZE, rate=N (requests a minute), timeout=DURATION"
+    )]
+    routes: Vec<RouteSpec>,
     /// Run only on nodes that match a rule like ATTRIBUTE==VALUE; may be repeated
     #[arg(
         long = "constraint",
@@ -138,6 +150,9 @@ pub(super) struct Removed {
         help_heading = "Network"
     )]
     publish_rm: Vec<HostPort>,
+    /// Remove a route; may be repeated
+    #[arg(long, value_name = "HOST[/PATH]", value_parser = route_address, help_heading = "Network")]
+    route_rm: Vec<String>,
     /// Remove a constraint; may be repeated
     #[arg(long, value_name = "RULE", help_heading = "Placement")]
     constraint_rm: Vec<Constraint>,
@@ -152,6 +167,10 @@ pub(super) struct Removed {
     device_class_rm: Vec<String>,
     #[command(flatten)]
     container: RemovedFromContainer,
+}
+
+fn route_address(text: &str) -> Result<String, String> {
+    text.parse().map(|route: RouteSpec| route.address())
 }
 
 /// Whether both rules match the same nodes. Values are compared without regard to case.
@@ -221,6 +240,9 @@ impl Removed {
     pub(super) fn apply(self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         spec.edit_labels(|all| remove_keys("label", all, &self.label_rm));
         remove("dependency", &mut spec.depends_on, &self.depends_on_rm, Name::eq);
+        remove("route", &mut spec.routes, &self.route_rm, |route, address| {
+            route.address() == *address
+        });
         let template = &mut spec.task_template;
         let classes = self.device_class_rm.iter().map(|class| format!("{DEVICE_PREFIX}{class}"));
         let kinds: Vec<_> = self.generic_resource_rm.into_iter().chain(classes).collect();
@@ -253,6 +275,7 @@ impl Lists {
     pub(super) fn apply(self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         spec.edit_labels(|all| all.extend(self.labels));
         add(&mut spec.depends_on, self.depends_on, Name::eq);
+        replace(&mut spec.routes, self.routes, RouteSpec::has_address_of);
         let template = &mut spec.task_template;
         let asked = [self.generic_resources, self.device_classes].concat();
         let is_clear = |(kind, count): &&(String, u64)| {

@@ -279,12 +279,15 @@ async fn post(
     }
 }
 
-/// The request that changes `old` to `spec`. The node keeps omitted failover settings, so a reset has to name
-/// them.
+/// The request that changes `old` to `spec`. The node keeps omitted failover settings and routes, so a reset has
+/// to name them.
 fn body(old: &ServiceSpec, spec: &ServiceSpec) -> Value {
     let mut body = json!(spec);
     if old.failover != spec.failover {
         body["Failover"] = json!(spec.failover);
+    }
+    if old.routes != spec.routes {
+        body["Routes"] = json!(spec.routes);
     }
     body
 }

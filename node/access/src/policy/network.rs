@@ -38,6 +38,9 @@ pub(super) fn service(review: &mut Review<'_>, spec: &ServiceSpec) {
         }
     }
     if record.tenant.is_some() {
+        if !spec.routes.is_empty() {
+            review.refuse("Routes", "a tenant cannot have HTTP routes");
+        }
         if template.names_no_network() {
             review.refuse("Networks", "the container of a tenant needs a network");
         }

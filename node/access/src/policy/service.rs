@@ -18,6 +18,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ServiceSpec) {
         slot_volumes,
         // The module `network` checks these.
         endpoint: _,
+        routes: _,
         ipv4_only_ports: _,
         proxy_ports: _,
         // The quota counts these.
@@ -40,6 +41,7 @@ pub(super) fn check(review: &mut Review<'_>, spec: &ServiceSpec) {
         task_metadata: _,
     } = spec;
     review.labels("Labels", labels);
+
     let covers = |it: &Allowance| matches!(it, Allowance::Priority(most) if *most >= priority.0);
     if review.record.is_sandboxed()
         && *priority > Priority::default()

@@ -11,9 +11,12 @@ use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;
 use swarm_model::edit::Edit;
 use swarm_model::id::{AccountId, CredentialId, NodeId, ObjectId};
+use swarm_model::ingress::INGRESS_ID;
 use swarm_model::namespace::Namespace;
 use swarm_model::network::NetworkSpec;
 use swarm_model::node::NodeSpec;
+use swarm_model::record::{RecordChange, RecordEdit};
+use swarm_model::route::{HOSTS, RouteCertificate};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::tenant::{NamespaceEdit, NamespaceSpec, Quota};
@@ -220,6 +223,41 @@ fn an_image_that_no_node_has_is_lost_although_its_service_runs() {
     check(&mut site, "image-lost app:1", |it| hold(it, vec![digest]));
 }
 
+#[test]
+fn a_certificate_that_fails_or_expires_is_told_once_for_all_hosts() {
+    let store = |site: &mut Site, state: &RouteCertificate| {
+        let edit = |host: &str| {
+            let (key, value) =
+                (format!("{HOSTS}{host}"), serde_json::to_vec(state).expect("is JSON").into());
+            let expected = site.view().records.get(key.as_str()).map(|it| it.version);
+            RecordEdit { key, expected, change: RecordChange::Put { value, sealed: None } }
+        };
+        let edits = ["a.example", "b.example"].map(edit).into();
+        site.apply(Op::EditRecords(edits));
+    };
+    let until = |hours| RouteCertificate {
+        expires_at: Some(Site::new(1).now().after(HOUR * hours)),
+        ..RouteCertificate::default()
+    };
+    let refused = RouteCertificate {
+        problem: "the CA is down".to_owned(),
+        advice: "wait".to_owned(),
+        ..until(99)
+    };
+    for broken in [refused, until(1)] {
+        let (mut site, mut spec) = (Site::new(1), service("web", 0, "good"));
+        spec.task_template.runtime = RuntimeSpec::Container(
+            ContainerSpec { image: "app:1".to_owned(), ..ContainerSpec::default() }.into(),
+        );
+        spec.routes = ["a.example", "b.example"].map(|it| it.parse().expect("is valid")).into();
+        let mut spec = spec.declared().expect("is valid");
+        spec.task_template.runtime.program_mut().networks[0].network = INGRESS_ID;
+        site.create(spec);
+        store(&mut site, &broken);
+        check(&mut site, "route-certificate cluster", |it| store(it, &until(99)));
+    }
+}
+
 const ACCOUNT: AccountId = AccountId::from_raw(5);
 
 fn add_token(site: &mut Site, number: u128, days: u32) {
@@ -345,6 +383,7 @@ fn each_fault_of_a_machine_gives_one_message() {
         (1, broken(Fault::Disk { name: text("/ssd"), why: text("") }), "disk-fault n1"),
         (2, broken(share), "share-fault cluster"),
         (1, broken(Fault::Networks(text("no nftables"))), "network-fault n1"),
+        (1, broken(Fault::Proxy(text("port 80 is in use"))), "route-blocked n1"),
         (2, broken(Fault::Paths { nodes: vec![], port: 1 }), "path-blocked cluster"),
         (
             1,

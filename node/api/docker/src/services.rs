@@ -263,7 +263,8 @@ pub(crate) async fn update(call: &mut Call, service: &str) -> Result<Reply, Erro
     )) {
         round_trip::keep_record(before, &mut spec);
     }
-    // Docker's spec has neither field.
+    // Docker's spec has none of these fields.
+    spec.routes.clone_from(&before.routes);
     spec.failover.clone_from(&before.failover);
     spec.ipv4_only_ports.clone_from(&before.ipv4_only_ports);
     let done = call.node.ask().update_service(service, version, spec.into()).await?;

@@ -44,6 +44,7 @@ pub use self::declarations::manifest_review::{Reviewed, Reviewer};
 pub use self::declarations::pasted_trial::run_if_asked;
 pub use self::monitoring::events::{Cursor, Events, Point};
 pub use self::networks::addresses::AddressEntry;
+pub use self::networks::http_routes::{RouteAuthority, RouteEntry};
 pub use self::networks::ingress_ports::NUMBERS as CHOSEN_PORTS;
 pub use self::networks::paths::{PathEntry, PathState, PathVia};
 pub use self::objects::ObjectEntry;

@@ -48,7 +48,7 @@ export interface components {
             Target: components["schemas"]["AlertTarget"];
             Task?: components["schemas"]["TaskId"] | null;
         };
-        AlertRule: "no-quorum" | "node-down" | "out-of-memory" | "restarts" | "service-down" | "update-failed" | "job-failed" | "service-degraded" | "disk-usage" | "disk-filling" | "memory-usage" | "certificate" | "doctor" | "logs-lost" | "backup-failed" | "backup-overdue" | "rollout-halted" | "site-offline" | "site-cloned" | "hub-restored" | "release-failed" | "fleet-unhealthy" | "crashes" | "job-overdue" | "storage-quota" | "kernel-limit" | "port-taken" | "quarantine" | "sink-failing" | "cannot-restart" | "channel-failing" | "network-full" | "no-failover" | "stays-locked" | "site-critical" | "site-warning" | "fleet-empty" | "disk-fault" | "share-fault" | "network-fault" | "path-blocked" | "address-unheld" | "image-lost" | "token-expiring" | "namespace-quota" | "secret-expiring" | "provider-failing" | "object-pending" | "data-diverged" | "link-lossy";
+        AlertRule: "no-quorum" | "node-down" | "out-of-memory" | "restarts" | "service-down" | "update-failed" | "job-failed" | "service-degraded" | "disk-usage" | "disk-filling" | "memory-usage" | "certificate" | "doctor" | "logs-lost" | "backup-failed" | "backup-overdue" | "rollout-halted" | "site-offline" | "site-cloned" | "hub-restored" | "release-failed" | "fleet-unhealthy" | "crashes" | "job-overdue" | "storage-quota" | "kernel-limit" | "port-taken" | "quarantine" | "sink-failing" | "cannot-restart" | "channel-failing" | "network-full" | "no-failover" | "stays-locked" | "site-critical" | "site-warning" | "fleet-empty" | "disk-fault" | "share-fault" | "network-fault" | "path-blocked" | "address-unheld" | "image-lost" | "token-expiring" | "namespace-quota" | "secret-expiring" | "provider-failing" | "object-pending" | "data-diverged" | "link-lossy" | "route-blocked" | "route-certificate";
         AlertSeverity: "warning" | "critical";
         AlertSilence: {
             By: string;
@@ -260,6 +260,7 @@ export interface components {
             DefaultNetwork?: components["schemas"]["DefaultNetwork"];
             MaxVoters?: number;
             Oidc?: components["schemas"]["OidcSpec"] | null;
+            Routing?: components["schemas"]["RoutingSpec"] | null;
             SnapshotInterval?: number;
             TaskHistoryLimit?: number;
             Timing?: components["schemas"]["Timing"] | null;
@@ -1356,6 +1357,27 @@ export interface components {
             Wave: number;
             Waves: components["schemas"]["WaveStatus"][];
         };
+        RouteSpec: {
+            Clients?: components["schemas"]["AddressRange"][];
+            Gzip?: boolean;
+            H2c?: boolean;
+            Host?: string;
+            MaxBodyBytes?: number | null;
+            Path?: string;
+            Port?: number;
+            RatePerMinute?: number | null;
+            Redirect?: boolean | null;
+            Sticky?: boolean;
+            StripPath?: boolean;
+            TimeoutMs?: number | null;
+        };
+        RoutingSpec: {
+            AcmeAuthorities?: string;
+            AcmeDirectory?: string;
+            AcmeEmail?: string;
+            HttpPort?: number | null;
+            HttpsPort?: number | null;
+        };
         Rule: {
             Groups: string[];
             Names?: string[];
@@ -1534,6 +1556,7 @@ export interface components {
             Priority?: components["schemas"]["Priority"];
             RollbackConfig?: components["schemas"]["UpdatePolicy"];
             Rollout?: components["schemas"]["RolloutSpec"] | null;
+            Routes?: components["schemas"]["RouteSpec"][];
             RunRules?: components["schemas"]["RunRules"] | null;
             Schedule?: components["schemas"]["ScheduleSpec"] | null;
             SlotVolumes?: components["schemas"]["SlotVolumeSpec"][];

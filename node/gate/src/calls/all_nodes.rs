@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_control::node_names::NodeNames;
+use swarm_control::rootless::is_rootless;
 use swarm_model::namespace::Namespace;
 use swarm_model::node::Node;
+use swarm_model::ordering::OrderBy as _;
+use swarm_model::route::{LOCAL_CA, RouteCertificate};
 use tokio::time::timeout;
 
 use crate::Pass;
 use crate::kubeconfig::IssuedKubeconfig;
-use crate::remote::checkup_messages::{Checkup, Question};
+use crate::remote::checkup_messages::{Checkup, Question, RouteRequest};
 
 /// How long a list waits for a node.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -25,6 +28,56 @@ impl Pass {
             Some((node, answer.ok()?.ok()?))
         });
         join_all(Vec::from_iter(calls)).await.into_iter().flatten().collect()
+    }
+
+    /// What keeps the HTTP proxies from serving, each with its node.
+    pub async fn proxy_problems(&self) -> Vec<String> {
+        let view = self.gate.backend.view();
+        let answers =
+            if view.has_routes() { self.ask_all(&Question::Routes).await } else { Vec::new() };
+        let (names, mut all) = (NodeNames::of(&view), Vec::new());
+        for (node, report) in
+            answers.iter().filter_map(|(node, it)| Some((node, it.routes.as_ref()?)))
+        {
+            all.extend(
+                report.problems.iter().map(|it| format!("node {}: {it}", names.get(node.id))),
+            );
+        }
+        if view.has_routes() && view.nodes.values().all(|it| it.is_witness() || is_rootless(it)) {
+            all.push("routes need a node whose daemon runs as root".to_owned());
+        }
+        all
+    }
+
+    /// The state of a routed host's certificate.
+    pub fn route_certificate(&self, host: &str) -> Option<RouteCertificate> {
+        self.gate.backend.view().route_certificate(host)
+    }
+
+    /// The certificate of the routes' local CA, as PEM.
+    pub fn route_authority(&self) -> Option<String> {
+        Some(
+            String::from_utf8_lossy(
+                self.gate.backend.view().records.get(LOCAL_CA)?.value.as_slice(),
+            )
+            .into_owned(),
+        )
+    }
+
+    /// The last requests of all HTTP proxies, oldest first.
+    pub async fn route_requests(&self) -> Vec<RouteRequest> {
+        let (view, mut all) = (self.gate.backend.view(), Vec::new());
+        for (node, answer) in self.ask_all(&Question::RouteRequests).await {
+            let node = NodeNames::of(&view).get(node.id).to_string();
+            all.extend(
+                answer
+                    .route_requests
+                    .into_iter()
+                    .map(|it| RouteRequest { node: node.clone(), ..it }),
+            );
+        }
+        all.order_by_key(|it| it.time);
+        all
     }
 
     /// The bytes that count towards the storage quotas of `tenants`, by the name of the node. Only tenants with

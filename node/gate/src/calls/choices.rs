@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_control::subnets::{self, Routes};
-use swarm_model::feature::Feature;
 use swarm_model::kind::Kind;
 use swarm_model::namespace::Namespace;
 use swarm_model::object::Object;
@@ -16,15 +15,7 @@ use crate::pass::Pass;
 impl Pass {
     /// The ports with this number that any service, balancer or task publishes.
     pub fn published_at(&self, number: u16) -> BTreeSet<HostPort> {
-        let view = self.gate.backend.view();
-        let services =
-            view.services_with(Feature::Port(number)).filter(|service| !service.removing);
-        let services = services.flat_map(|it| it.spec.task_template.ports.iter().copied());
-        let balancers = view.balancers_at(number).flat_map(|(_, balancer)| balancer.published());
-        let tasks = view.tasks_with(Feature::Port(number)).filter(|task| task.holds_node());
-        let tasks = tasks.flat_map(|task| task.ports().iter().copied());
-        let all = services.chain(balancers).chain(tasks);
-        all.filter(|it| it.published == number).map(|it| it.host()).collect()
+        self.gate.backend.view().published_at(number)
     }
 
     /// The subnets of all networks.

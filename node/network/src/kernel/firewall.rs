@@ -34,6 +34,8 @@ pub(crate) enum Hook {
     Forward,
     /// Filters packets to this host.
     Input,
+    /// Filters the packets of local programs.
+    Output,
     /// Prerouting: marks packets before the routing decision.
     PreroutingMark,
     /// Output: marks local packets, which are then routed again.

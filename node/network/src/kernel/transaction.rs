@@ -138,6 +138,7 @@ impl<'a> Transaction<'a> {
                 Some(Hook::PostroutingNat) => ("nat", 4, 99),
                 Some(Hook::Forward) => ("filter", 2, 0),
                 Some(Hook::Input) => ("filter", 1, 0),
+                Some(Hook::Output) => ("filter", 3, 0),
                 Some(Hook::PreroutingMark) => ("filter", 0, -150),
                 Some(Hook::OutputMark) => ("route", 3, -150_i32),
                 Some(Hook::Interface) => ("filter", 0, 0),

@@ -142,8 +142,11 @@ fn start_and_serve(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()>
     let reconciler = Reconciler::start(network, peers.clone(), shared.clone(), watcher.clone())
         .map_err(about("watch the networks of this host"))?;
     let (checking, changing) = (forwarder.clone(), reconciler.clone());
-    let change = move || changing.refresh();
-    let daemon = watcher.clone();
+    let (daemon, follower) = (watcher.clone(), watcher.clone());
+    let change = move || {
+        changing.refresh();
+        follower.notify();
+    };
     let check = move |peer: &peer::Peer| {
         let next = checking.check(peer);
         if peer.begins_to_want_key() {

@@ -25,7 +25,7 @@ use super::section::Section;
 use crate::duration;
 
 /// Maps a substring of a spec field's name to the Compose key that sets the field.
-const ORIGINS: [(&str, &str); 20] = [
+const ORIGINS: [(&str, &str); 21] = [
     ("Mode", "deploy"),
     ("Config.", "deploy"),
     ("Resources", "deploy"),
@@ -46,7 +46,10 @@ const ORIGINS: [(&str, &str); 20] = [
     ("Image", "image"),
     ("Devices", "devices"),
     ("Ulimits", "ulimits"),
+    ("Routes", ROUTES),
 ];
+/// The key with the HTTP routes of a service.
+const ROUTES: &str = "x-routes";
 
 impl Scope<'_> {
     /// The spec of a service. Mistakes are recorded in `notes`. The result is then `None`, or a spec without the
@@ -70,6 +73,11 @@ impl Scope<'_> {
         let mode = deploy::mode(&section, &deploy, is_awaited, notes);
         let mut spec = ServiceSpec::new(name, mode, template);
         spec.ipv4_only_ports = ipv4_only;
+        for text in section.texts(ROUTES, notes) {
+            let fault =
+                |why| section.fault(section.place_of(ROUTES), &format!("{ROUTES}: {text}: {why}"));
+            spec.routes.extend(notes.kept(text.parse().map_err(|why: String| fault(why))));
+        }
         declare_data(&mut spec, &section, objects, notes);
         spec.labels = self.labels(deploy.labels("labels", notes));
         let needs = others.needs.get(key).into_iter().flatten();

@@ -127,6 +127,8 @@ rules! {
     ObjectPending   "object-pending"   Cluster Warning  300 None;
     DataDiverged    "data-diverged"    Cluster Warning  0   None;
     LinkLossy       "link-lossy"       Machines Warning 300 Some(20);
+    RouteBlocked    "route-blocked"    Machine Warning  120 None;
+    RouteCertificate "route-certificate" Cluster Warning 120 None;
 }
 
 impl AlertRule {

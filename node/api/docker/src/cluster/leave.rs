@@ -76,13 +76,16 @@ pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
     }
     reset_node(node, info).await?;
     let Cluster { spec, meta, .. } = node.ask().cluster().await?;
-    let ClusterSpec { max_voters, worker_changes, default_network, api_listen, oidc, .. } = spec;
+    let ClusterSpec {
+        max_voters, worker_changes, default_network, api_listen, oidc, routing, ..
+    } = spec;
     let spec = ClusterSpec {
         max_voters,
         worker_changes,
         default_network,
         api_listen,
         oidc,
+        routing,
         ..ClusterSpec::default()
     };
     node.ask().update_cluster(Some(meta.version), spec.into()).await.map(drop)

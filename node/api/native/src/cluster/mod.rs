@@ -66,8 +66,17 @@ pub(super) async fn update(
     fields.keep_if_omitted("ApiListen", &mut spec.api_listen, &stored.api_listen);
     let shown = stored.oidc.clone().map(|it| Box::new(OidcSpec { client_secret: None, ..*it }));
     fields.keep_if_omitted("Oidc", &mut spec.oidc, &shown);
+    fields.keep_if_omitted("Routing", &mut spec.routing, &stored.routing);
     let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Cluster, error });
     spec.validate().map_err(invalid)?;
+    if let Some(routing) = &spec.routing {
+        let fault =
+            |field, why: String| invalid(swarm_model::spec_error::SpecError::new(field, why));
+        swarm_web::check_authorities(&routing.acme_authorities)
+            .map_err(|why| fault("Routing.AcmeAuthorities", why))?;
+        let directory = routing.directory().map(swarm_web::WebUrl::parse).transpose();
+        directory.map_err(|why| fault("Routing.AcmeDirectory", why))?;
+    }
     if let Some(oidc) = &mut spec.oidc {
         oidc.client_secret = match oidc.client_secret.take() {
             // Another provider must not get the secret.

@@ -1,6 +1,7 @@
-//! Floating addresses, published ports, subnets and the paths between nodes.
+//! Floating addresses, HTTP routes, published ports, subnets and the paths between nodes.
 
 pub(crate) mod addresses;
+pub(crate) mod http_routes;
 pub(crate) mod ingress_ports;
 pub(crate) mod new_ports;
 pub(crate) mod new_subnets;

@@ -53,6 +53,8 @@ pub(crate) fn remedy(program: &str) -> &'static str {
     // The kernel cuts the name of a process after 15 bytes.
     if program.starts_with("systemd-resolve") {
         "set DNSStubListener=no in /etc/systemd/resolved.conf and run `systemctl restart systemd-resolved`"
+    } else if program.starts_with("http-proxy") {
+        "give the HTTP routes other ports with the options --http-port and --https-port of `swarm update`"
     } else {
         "stop that program"
     }

@@ -224,7 +224,7 @@ pub(super) async fn create(api: &Call, spec: ServiceSpec) -> Result<Written, Api
     Ok(answer)
 }
 
-/// Updates a service. `Failover` and `IPv4OnlyPorts` keep their values if they are omitted.
+/// Updates a service. `Failover`, `Routes` and `IPv4OnlyPorts` keep their values if they are omitted.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/services/{ref}/update", tag = "services",
     request_body = ServiceSpec,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
@@ -242,6 +242,7 @@ pub(super) async fn update(
     let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
     if let Some(stored) = before.as_ref().map(|before| &before.spec) {
         fields.keep_if_omitted("Failover", &mut spec.failover, &stored.failover);
+        fields.keep_if_omitted("Routes", &mut spec.routes, &stored.routes);
         fields.keep_if_omitted("IPv4OnlyPorts", &mut spec.ipv4_only_ports, &stored.ipv4_only_ports);
     }
     let spec = declared(api, &api.backend.view(), spec, before.as_deref())?;

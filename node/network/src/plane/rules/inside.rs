@@ -11,7 +11,7 @@ use swarm_model::container::{GATEWAY_ADDRESS, NODE_ADDRESS};
 use super::balance::balance;
 use super::guards::guards;
 use super::{
-    ICMP, INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except,
+    ICMP, INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except, http_proxy,
     node_access, only, port, read, rule, sandbox,
 };
 use crate::kernel::{Chain, Expression, Field, Firewall, Header, Hook, Reply, Value};
@@ -52,6 +52,10 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     if let Some(nodes) = &topology.sandbox {
         leaving.insert(0, sandbox::leaving(interfaces));
         chains.extend(sandbox::inside(topology, nodes, interfaces, &mut maps));
+    }
+    if topology.has_http_proxy {
+        leaving.push(http_proxy::leaving(interfaces));
+        chains.push(http_proxy::reach(interfaces));
     }
     chains.push(chain("leaving", Hook::PostroutingNat, leaving));
     chains.push(gateway());

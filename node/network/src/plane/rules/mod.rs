@@ -7,6 +7,7 @@
 mod balance;
 mod blocked_ports;
 mod guards;
+mod http_proxy;
 mod inside;
 mod ipv6;
 mod lan;
