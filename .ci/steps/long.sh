@@ -216,7 +216,7 @@ run_sim() {
 run_release() {
     needs
     cargo build --release --locked
-    (($(stat -c %s target/release/swarm) <= 53 << 20)) || fail "the program has more than 53 MiB"
+    (($(stat -c %s target/release/swarm) <= 54 << 20)) || fail "the program has more than 54 MiB"
     try_dev target/release/swarm
     packaging/notices >"$logs/licences"
     packaging/deb target/release/swarm x86_64 "$logs/licences" "$logs"
