@@ -33,6 +33,7 @@ mod replacement;
 mod report;
 mod restores;
 mod rolling;
+mod routes;
 mod runc;
 mod samples;
 mod scheduler;
@@ -50,7 +51,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 36] = [
+pub const NAMES: [&str; 37] = [
     "size",
     "view",
     "scheduler",
@@ -76,6 +77,7 @@ pub const NAMES: [&str; 36] = [
     "failover",
     "lost",
     "addresses",
+    "routes",
     "rolling",
     "moves",
     "metrics",
@@ -125,6 +127,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "failover" => Box::pin(failover::run(runs, report)).await,
         "lost" => Box::pin(lost::run(runs, report)).await,
         "addresses" => Box::pin(addresses::run(report)).await,
+        "routes" => Box::pin(routes::run(runs, report)).await,
         "rolling" => Box::pin(rolling::run(runs, report)).await,
         "moves" => Box::pin(moves::run(report)).await,
         "metrics" => Box::pin(metrics::run(report)).await,
