@@ -75,7 +75,7 @@ run_clients() {
     PATH=$KITS/dockerd/usr/bin:$PATH .ci/docker-commands target/debug/swarm
 }
 
-# Sends the same requests to Debian's dockerd and to a node, and compares the answers.
+# Sends the same requests to Debian's dockerd and to a node, and compares the answers. Adopts what that dockerd runs.
 run_dockerd() {
     needs dockerd
     PATH=$KITS/dockerd/usr/sbin:$KITS/dockerd/usr/bin:$PATH long_tests dockerd::
@@ -141,8 +141,8 @@ run_alerts() {
 # Deploys examples/https with Traefik, which gets its certificate from Pebble.
 # Also orders from Pebble with node/certificates, whose DNS challenges go to Knot.
 run_https() {
-    needs https knot
-    long_tests https:: ^routes::
+    needs https knot kubernetes
+    long_tests https:: ^routes:: kubectl::ingresses::
     SWARM_TESTS=all tests --workspace --test certificates real::
 }
 

@@ -1,6 +1,7 @@
 //! HTTP routes, as curl sees them from another machine.
 
 mod acme;
+mod options;
 mod outages;
 
 use std::fs;
@@ -72,6 +73,35 @@ async fn refused(shop: &Storefront, line: &str, code: i32, reason: &str) -> Resu
     fails(&Swarm::at(&shop.cluster.nodes()[0].dir, &words).run().await?, code, reason)
 }
 
+async fn conflicts_are_refused(shop: &Storefront, create: &str) -> Result<()> {
+    refused(
+        shop,
+        &format!("{create} --route {HOST} my/shop:3"),
+        2,
+        "another service has the route",
+    )
+    .await?;
+    refused(
+        shop,
+        &format!("-n team {create} --route {HOST}/login my/shop:3"),
+        2,
+        "another namespace has the host",
+    )
+    .await?;
+    refused(shop, &format!("{create} --publish 443:80 my/shop:3"), 4, "--https-port").await?;
+    shop.run(0, "namespace create guest").await?;
+    let image = shop.cluster.scratch().join("shop.tar");
+    shop.run(0, &format!("-n guest image import {} my/shop:3", image.display())).await?;
+    refused(
+        shop,
+        "-n guest service create --route guest.example.org my/shop:3",
+        1,
+        "--allow host=guest.example.org",
+    )
+    .await?;
+    Ok(())
+}
+
 #[test(needs(SITE, CURL))]
 async fn every_node_serves_a_route_from_its_creation_to_its_removal() -> Result<()> {
     let shop = start(&[Role::Manager, Role::Worker]).await?;
@@ -100,26 +130,7 @@ async fn every_node_serves_a_route_from_its_creation_to_its_removal() -> Result<
         "{status}"
     );
 
-    refused(
-        &shop,
-        &format!("{create} --route {HOST} my/shop:3"),
-        2,
-        "another service has the route",
-    )
-    .await?;
-    refused(
-        &shop,
-        &format!("-n team {create} --route {HOST}/login my/shop:3"),
-        2,
-        "another namespace has the host",
-    )
-    .await?;
-    refused(&shop, &format!("{create} --publish 443:80 my/shop:3"), 4, "--https-port").await?;
-    shop.run(0, "namespace create guest").await?;
-    let image = shop.cluster.scratch().join("shop.tar");
-    shop.run(0, &format!("-n guest image import {} my/shop:3", image.display())).await?;
-    refused(&shop, "-n guest service create --route guest.example.org my/shop:3", 1, "HTTP routes")
-        .await?;
+    conflicts_are_refused(&shop, create).await?;
 
     let file = shop.cluster.scratch().join("compose.yaml");
     let stack = manual

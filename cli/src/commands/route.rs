@@ -66,7 +66,11 @@ impl Row for RouteEntry {
             else {
                 return "none yet".to_owned();
             };
-            let source = if it.is_acme { "ACME" } else { "local CA" };
+            let source = match (it.is_supplied, it.is_acme) {
+                (true, _) => "supplied",
+                (_, true) => "ACME",
+                _ => "local CA",
+            };
             let pending = if it.is_pending { ", ACME is ordered" } else { "" };
             format!("{source} until {}{pending}", end.split('T').next().unwrap_or_default())
         })

@@ -24,6 +24,9 @@ pub(super) struct RoutingOptions {
     /// Port of the nodes at which routes answer HTTPS, at first 443
     #[arg(long, value_name = "PORT")]
     https_port: Option<u16>,
+    /// Replace the local CA of routes, the ACME account and the keys of all hosts
+    #[arg(long)]
+    rotate_route_keys: bool,
 }
 
 impl RoutingOptions {
@@ -41,6 +44,7 @@ impl RoutingOptions {
                 Some("off") => String::new(),
                 Some(address) => address.to_owned(),
             },
+            key_generation: old.key_generation.wrapping_add(self.rotate_route_keys.into()),
             acme_directory: self.acme_directory.clone().unwrap_or(old.acme_directory),
             acme_authorities: match self.acme_ca.as_deref() {
                 None => old.acme_authorities,

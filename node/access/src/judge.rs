@@ -343,6 +343,7 @@ impl Judge<'_> {
             (
                 spec.owner().resource.clone(),
                 matches!(spec, ObjectSpec::Volume(it) if it.released_at.is_some()),
+                if let ObjectSpec::Balancer(it) = spec { it.routes.clone() } else { Vec::new() },
             )
         };
         if before.map(fields).unwrap_or_default() == fields(spec) {

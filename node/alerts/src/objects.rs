@@ -6,7 +6,7 @@ use serde_json::Value;
 use swarm_model::alert::{AlertProblem, AlertRule, AlertTarget};
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::feature::Feature;
-use swarm_model::resource::{ResourceKey, ResourceSpec, Resources};
+use swarm_model::resource::{PROBLEM, ResourceKey, ResourceSpec, Resources};
 use swarm_model::view::View;
 
 use crate::advice::{Advice, Verb};
@@ -28,6 +28,8 @@ enum Need {
     Object(ResourceKey),
     /// Pods behind a Service.
     Pods(ResourceKey),
+    /// The end of a problem that a controller has noted.
+    Remedy(String),
 }
 
 /// The needs of all objects that have some.
@@ -89,6 +91,7 @@ impl Needs {
                 let cause = format!("{} {} does not exist", other.kind, other.name);
                 (cause, "Apply that object, or correct the name.")
             }),
+            Need::Remedy(cause) => Some((cause.clone(), "Correct the object.")),
             Need::Pods(service) => {
                 let is_told = service != key && self.0.contains_key(service);
                 (!is_told && selects_nothing(view, balancer(view, service)?)).then(|| {
@@ -157,6 +160,9 @@ fn needs(record: &ResourceSpec) -> Option<Vec<Need>> {
     // The API is a Service without a record.
     all.retain(|it| *it != Need::Object(ResourceKey::new("Service", "default", "kubernetes")));
     all.truncate(NEEDS_MAX);
+    all.extend(
+        record.links.iter().find_map(|it| Some(Need::Remedy(it.strip_prefix(PROBLEM)?.to_owned()))),
+    );
     Some(all)
 }
 

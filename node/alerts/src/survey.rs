@@ -63,6 +63,7 @@ impl Survey {
         let mut all = nodes::problems(view, announced);
         all.extend(cluster::of_channels(&view.alerts).chain(self.timeless.iter().cloned()));
         all.extend(expiry::of_tokens(view, now).chain(routes::of_certificates(view, now)));
+        all.extend(routes::of_services(view));
         all.retain(|it| Policy(&view.alerts).rule(it.rule, None).enabled);
         if !view.backups.contains_key(&swarm_model::backup::CLUSTER) {
             all.extend(problem::of_backups(&view.alerts, now));

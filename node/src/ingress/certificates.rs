@@ -18,17 +18,21 @@ use swarm_ingress::table;
 use swarm_model::fnv;
 use swarm_model::node::Reachability;
 use swarm_model::record::{RecordChange, with_prefix};
-use swarm_model::route::{HOSTS, LOCAL_CA, RouteCertificate, RoutingSpec};
+use swarm_model::route::{HOSTS, LOCAL_CA, OTHER_HOSTS, RouteCertificate, RoutingSpec};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::stored::{self, HostKeys, StoredHost};
+use super::supplied::Supplied;
+use super::wishes::Wishes;
 use crate::remote::checkup;
 use crate::worker::Worker;
 
 /// The key of the record with the ACME account.
 const ACCOUNT: &str = "route/account";
+/// The key of the record with the [`RoutingSpec::key_generation`] of all others.
+const GENERATION: &str = "route/generation";
 /// The pause after a failure to read or store, and the longest pause. The clock may jump meanwhile.
 const RETRY: Duration = Duration::from_secs(3);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
@@ -37,19 +41,11 @@ const ORDERS_MAX: usize = 8;
 /// How long a challenge waits for all proxies, before one is enough, and the pause between two looks.
 const PRESENTATION: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(250));
 
-/// The routed hosts and the settings.
-type Wishes = (BTreeSet<String>, RoutingSpec);
-
 struct Round<'a> {
     worker: &'a Arc<Worker>,
     wishes: &'a Wishes,
     local: LocalCa,
     acme: Option<(&'a Settings, &'a Acme)>,
-}
-
-fn wishes(view: &View) -> Wishes {
-    let hosts = view.routed_services().flat_map(|it| &it.spec.routes).map(|it| it.host.clone());
-    (hosts.collect(), view.routing())
 }
 
 /// Runs on the leader.
@@ -61,8 +57,8 @@ pub(crate) async fn run(worker: &Arc<Worker>) {
         return pending().await;
     }
     loop {
-        let current = wishes(&tasks.peek());
-        let is_changed = |view: &Arc<View>| wishes(view) != current;
+        let current = Wishes::of(&tasks.peek());
+        let is_changed = |view: &Arc<View>| Wishes::of(view) != current;
         let changed = tokio::select! {
             () = Box::pin(fulfil(worker, &current)) => return,
             changed = tasks.wait_for(is_changed) => changed,
@@ -78,11 +74,11 @@ pub(crate) async fn run(worker: &Arc<Worker>) {
 /// Does all work that is due, for as long as the wishes stay. Cancel safe.
 async fn fulfil(worker: &Arc<Worker>, wishes: &Wishes) {
     let has_work = || {
-        !wishes.0.is_empty()
+        !wishes.hosts.is_empty()
             || with_prefix(&worker.consensus.view().records, HOSTS).next().is_some()
     };
     while has_work() {
-        let settings = settings(worker, &wishes.1).await;
+        let settings = settings(worker, &wishes.settings).await;
         let client = settings.clone().map(|it| Acme::new(it, None)).transpose();
         let client =
             client.inspect_err(|error| tracing::error!(%error, "ACME is off")).ok().flatten();
@@ -119,12 +115,30 @@ async fn settings(worker: &Worker, spec: &RoutingSpec) -> Option<Settings> {
     })
 }
 
+/// Removes all keys of another generation.
+async fn discard_outdated(worker: &Worker, generation: u32) -> Result<(), String> {
+    let (view, wanted) = (worker.consensus.view(), generation.to_string());
+    let known = view.records.get(GENERATION);
+    if known.map_or(&b"0"[..], |it| it.value.as_slice()) == wanted.as_bytes() {
+        return Ok(());
+    }
+    let hosts = with_prefix(&view.records, HOSTS).map(|(key, _)| key.to_string());
+    for key in Vec::from_iter(hosts.chain([LOCAL_CA, ACCOUNT].map(str::to_owned))) {
+        if let Some(record) = view.records.get(key.as_str()) {
+            stored::edit(worker, (&key, Some(record.version)), RecordChange::Remove).await?;
+        }
+    }
+    let change = RecordChange::Put { value: wanted.into_bytes().into(), sealed: None };
+    stored::edit(worker, (GENERATION, known.map(|it| it.version)), change).await
+}
+
 /// Returns when the next work is due.
 async fn round(
     worker: &Arc<Worker>,
     wishes: &Wishes,
     acme: Option<(&Settings, &Acme)>,
 ) -> Result<Option<Timestamp>, String> {
+    discard_outdated(worker, wishes.settings.key_generation).await?;
     let view = worker.consensus.view();
     let local = match view.records.get(LOCAL_CA) {
         Some(record) => stored::open(worker, LOCAL_CA, record).await?,
@@ -135,7 +149,7 @@ async fn round(
                 .map(|()| new)?
         }
     };
-    let mut hosts = wishes.0.clone();
+    let mut hosts = BTreeSet::from_iter(wishes.hosts.keys().cloned());
     hosts.extend(with_prefix(&view.records, HOSTS).map(|(key, _)| key[HOSTS.len()..].to_owned()));
     drop(view);
 
@@ -184,14 +198,15 @@ impl Round<'_> {
         account: Option<&Account>,
     ) -> Result<Option<Timestamp>, String> {
         let (worker, key) = (self.worker, format!("{HOSTS}{host}"));
+        let wish = self.wishes.hosts.get(host);
+        let supplied = Box::pin(Supplied::open(worker, host, wish)).await?;
         let demand = Demand {
-            is_routed: self.wishes.0.contains(host),
-            supplied: None,
-            acme: self.acme.map(|it| it.0),
+            is_routed: wish.is_some(),
+            supplied: supplied.certificate.as_ref(),
+            acme: self.acme.map(|it| it.0).filter(|_| wish.is_none_or(|it| it.has_acme)),
         };
-        let digest = fnv::hash64(
-            serde_json::to_vec(&(demand.is_routed, &self.wishes.1)).unwrap_or_default(),
-        );
+        let digest = (demand.is_routed, demand.acme.is_some(), &self.wishes.settings);
+        let digest = fnv::hash64(serde_json::to_vec(&digest).unwrap_or_default());
         loop {
             let (before, now) =
                 (worker.consensus.view().records.get(key.as_str()).cloned(), worker.clock.now());
@@ -228,9 +243,11 @@ impl Round<'_> {
                     },
                 };
 
-            let state = serde_json::to_vec(&state(&record, &demand, now))
+            let state = serde_json::to_vec(&supplied.explain(state(&record, &demand, now)))
                 .map_err(|error| error.to_string())?;
-            let next = StoredHost { keys: keys(&record, &demand, now), record, demand: digest };
+            let keys =
+                HostKeys { passwords: supplied.passwords.clone(), ..keys(&record, &demand, now) };
+            let next = StoredHost { keys, record, demand: digest };
             if known.as_ref() != Some(&next) || before.is_none_or(|it| it.value.as_slice() != state)
             {
                 stored::put(worker, place, state, &next).await?;
@@ -284,17 +301,20 @@ fn challenge(record: &Record) -> Option<table::Challenge> {
 
 fn keys(record: &Record, demand: &Demand<'_>, now: Timestamp) -> HostKeys {
     let certificate = record.served(demand, now).map(|(source, served)| table::Certificate {
-        hosts: vec![record.host.to_string()],
+        hosts: vec![
+            Some(record.host.to_string()).filter(|it| it != OTHER_HOSTS).unwrap_or_default(),
+        ],
         identity: identity(&served.identity),
         is_trusted: source != Source::Local,
     });
-    HostKeys { certificate, challenge: challenge(record) }
+    HostKeys { certificate, challenge: challenge(record), ..HostKeys::default() }
 }
 
 fn state(record: &Record, demand: &Demand<'_>, now: Timestamp) -> RouteCertificate {
     let served = record.served(demand, now);
     let plain = RouteCertificate {
         is_acme: served.is_some_and(|(source, _)| source == Source::Acme),
+        is_supplied: served.is_some_and(|(source, _)| source == Source::Supplied),
         expires_at: served.map(|(_, served)| served.not_after),
         ..RouteCertificate::default()
     };

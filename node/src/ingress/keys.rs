@@ -58,7 +58,7 @@ pub(super) async fn forget(core: &Core) {
 
 /// The records of the hosts that have a route.
 fn wanted(view: &View) -> BTreeMap<&str, &Record> {
-    let hosts = view.routed_services().flat_map(|it| &it.spec.routes).map(|it| it.host.as_str());
+    let hosts = view.routes().map(|(_, it)| it.certificate_host());
     hosts
         .filter_map(|host| Some((host, &**view.records.get(format!("{HOSTS}{host}").as_str())?)))
         .collect()

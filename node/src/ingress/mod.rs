@@ -6,7 +6,9 @@ pub(crate) mod keys;
 mod process;
 pub(crate) mod report;
 mod stored;
+mod supplied;
 mod table;
+mod wishes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

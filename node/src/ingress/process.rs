@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -82,11 +82,19 @@ impl Running {
             return Ok(true);
         }
         let (dir, mut missing) = (self.dir.clone(), self.missing);
+        // Several nodes share the machine of such an address.
+        let own = core
+            .consensus
+            .view()
+            .nodes
+            .get(&core.id)
+            .and_then(|it| it.status.addr.parse::<SocketAddrV4>().ok());
+        let only = own.map(|it| *it.ip()).filter(Ipv4Addr::is_loopback);
         let open_all = move || {
             let (current, former) = (Client::current(&dir), Client::former(&dir));
             for (port, scheme) in missing.iter_mut().zip([Scheme::Http, Scheme::Https]) {
                 if let Some(socket) =
-                    port.and_then(|port| former.share(port).or_else(|_| open(port)).ok())
+                    port.and_then(|port| former.share(port).or_else(|_| open(only, port)).ok())
                 {
                     current.listen(&socket, scheme)?;
                     *port = None;
@@ -127,15 +135,15 @@ fn adopt(
     Ok((status, client.watch()?))
 }
 
-/// Listens on all addresses of the machine.
-pub(super) fn open(port: u16) -> io::Result<OwnedFd> {
+/// Listens on one address, or else on all addresses of the machine.
+fn open(only: Option<Ipv4Addr>, port: u16) -> io::Result<OwnedFd> {
     let new = |family| socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None);
-    let (socket, address) = match new(AddressFamily::INET6) {
-        Ok(socket) => {
+    let (socket, address) = match new(AddressFamily::INET6).ok().filter(|_| only.is_none()) {
+        Some(socket) => {
             set_ipv6_v6only(&socket, false)?;
             (socket, SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))
         }
-        Err(_no_ipv6) => (new(AddressFamily::INET)?, (Ipv4Addr::UNSPECIFIED, port).into()),
+        None => (new(AddressFamily::INET)?, (only.unwrap_or(Ipv4Addr::UNSPECIFIED), port).into()),
     };
     set_socket_reuseaddr(&socket, true)?;
     bind(&socket, &address)?;

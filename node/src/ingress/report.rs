@@ -53,6 +53,17 @@ pub(crate) async fn state(core: &Core) -> Option<RouteReport> {
     Some(RouteReport { problems, challenges: status.challenges })
 }
 
+/// The counters of each backend, with the names of its route and of itself.
+pub(crate) async fn counters(
+    core: &Core,
+) -> Vec<(String, String, swarm_ingress::report::Counters)> {
+    let dir = process::dir(&core.data_dir);
+    if !core.consensus.view().has_routes() {
+        return Vec::new();
+    }
+    core.work.run(move || Client::current(&dir).counters()).await.unwrap_or_default()
+}
+
 pub(crate) async fn requests(core: &Core) -> Vec<RouteRequest> {
     let dir = process::dir(&core.data_dir);
     let entries = core.work.run(move || Client::current(&dir).log()).await.unwrap_or_default();

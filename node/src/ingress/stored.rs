@@ -1,5 +1,7 @@
 //! The records in which the leader keeps certificates and their keys. Only managers can open their sealed parts.
 
+use std::collections::BTreeMap;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarm_ingress::table::{Certificate, Challenge};
@@ -13,7 +15,7 @@ use crate::core::Core;
 use crate::membership::sealing;
 
 /// The sealed part of a host's record.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct StoredHost {
     pub(super) record: swarm_certificates::Record,
@@ -23,11 +25,13 @@ pub(super) struct StoredHost {
 }
 
 /// All that a proxy learns about a host: no key of a CA, an account or an open order.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct HostKeys {
     pub(super) certificate: Option<Certificate>,
     pub(super) challenge: Option<Challenge>,
+    /// The files of `htpasswd` for its routes.
+    pub(super) passwords: BTreeMap<String, String>,
 }
 
 /// Binds a sealed value to its record's key.

@@ -6,5 +6,6 @@ pub(crate) mod meter;
 mod own_series;
 pub(crate) mod part;
 pub(crate) mod remote;
+mod route_series;
 pub mod sampler;
 pub(crate) mod sampling;

@@ -19,6 +19,8 @@ pub(super) async fn read(shipping: Arc<Shipping>, with_machine: bool) -> Exposit
     // A data plane that hangs must not cost the other series.
     let plane = timeout(Duration::from_secs(1), crate::network::status(&shipping)).await;
     let paths = plane.ok().flatten().map(|it| it.peers).unwrap_or_default();
+    let routes = timeout(Duration::from_secs(1), crate::ingress::report::counters(&shipping)).await;
+    super::route_series::add(&mut out, &node, routes.unwrap_or_default());
     let lag = shipping.consensus.status_now().lag;
     for id in view.nodes.keys().filter(|it| **it != shipping.id) {
         let (peer, path) = (node.with("peer", names.get(*id)), paths.get(id));

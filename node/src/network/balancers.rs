@@ -114,6 +114,12 @@ fn publish(
     members: &[Member],
     is_eligible: &dyn Fn(&Member) -> bool,
 ) {
+    for member in members {
+        if let Some(local) = member.task.and_then(|(id, _)| topology.tasks.get_mut(&id)) {
+            let routed = spec.routes.iter().filter_map(|it| member.targets[spec.port_of(it)?]);
+            local.ports.extend(routed.map(|it| (swarm_model::port::Protocol::Tcp, it)));
+        }
+    }
     for (at, port) in spec.ports.iter().enumerate() {
         let Some(published) = port.published_port else { continue };
         // The balancer's port replaces an existing entry for the same port. Such an entry can exist if a service

@@ -100,7 +100,9 @@ impl Differences {
             open.extend((object.spec.kind() == Kind::Balancer).then_some(Item::Balancer(*id)));
             // The entry of a local task lists the ports that balancers publish for it.
             for view in [old, new] {
-                let publisher = view.balancer(*id).filter(|it| it.published().next().is_some());
+                let publisher = view
+                    .balancer(*id)
+                    .filter(|it| it.published().next().is_some() || !it.routes.is_empty());
                 let tasks = publisher.into_iter().flat_map(|it| view.tasks_selected_by(it));
                 open.extend(tasks.map(|task| Item::Service(task.service)));
             }

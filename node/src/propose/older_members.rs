@@ -10,6 +10,7 @@ use swarm_model::id::NodeId;
 use swarm_model::object::ObjectSpec;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
+use swarm_model::tenant::{Allowance, NamespaceEdit};
 use swarm_model::view::View;
 use swarm_runtime::apparmor::UNCONFINED;
 use swarm_state::readers::all_read;
@@ -73,6 +74,20 @@ pub(super) fn adapt(view: &View, own: NodeId, mut op: Op) -> Op {
         }
     }
     op
+}
+
+/// Why older members could not read `op`, although its format does not show that: allowances are stored as texts.
+pub(super) fn obstacle(view: &View, op: &Op) -> Option<String> {
+    let Op::EditAll { edits } = op else { return None };
+    let has_host = |edit: &Edit| {
+        let Edit::Namespace(edit) = edit else { return false };
+        let (NamespaceEdit::Create(spec) | NamespaceEdit::Update(spec, _)) = &**edit else {
+            return false;
+        };
+        spec.allow.iter().any(|it| matches!(it, Allowance::Host(_)))
+    };
+    let reason = "the allowance host= needs version 0.13.0 on all nodes: upgrade the cluster";
+    (edits.iter().any(has_host) && !view.all_run("0.13.0")).then(|| reason.to_owned())
 }
 
 #[cfg(test)]

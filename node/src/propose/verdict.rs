@@ -32,6 +32,9 @@ pub(super) async fn propose(
         {
             return Ok(Err(reason));
         }
+        if let Some(reason) = super::older_members::obstacle(&core.consensus.view(), &command.op) {
+            return Ok(Err(reason));
+        }
         let verdict = {
             let view = core.consensus.view();
             let is_admin = match permission::check_user(

@@ -70,9 +70,9 @@ pub enum Feature<'a> {
     Prioritized,
     /// A service names an image with this digest.
     Digest(&'a str),
-    /// A service has an HTTP route.
+    /// A service or balancer has an HTTP route.
     Routed,
-    /// A service has an HTTP route with this host.
+    /// A service or balancer has an HTTP route with this host.
     Host(&'a str),
 }
 
@@ -196,7 +196,9 @@ impl Features {
                     .map(|_| Feature::Released),
             ];
             let others = others.into_iter().flatten().map(hash).chain(of_owner(spec.owner()));
-            ports.map(|it| of_port(&it)).chain(others).collect()
+            let routes = BalancerSpec::of(spec).into_iter().flat_map(|it| &it.routes);
+            let routes = routes.flat_map(|it| [Feature::Routed, Feature::Host(&it.host)]).map(hash);
+            ports.map(|it| of_port(&it)).chain(others).chain(routes).collect()
         });
         let balancers = both.map(|it| BalancerSpec::of(&it?.spec));
         replace(&mut self.selectors, id.raw(), balancers, |BalancerSpec { selector, .. }| {

@@ -13,6 +13,9 @@ use crate::meta::Meta;
 use crate::name::Name;
 use crate::namespace::Namespace;
 
+/// Begins the link in which a controller tells why a resource lacks its effect.
+pub const PROBLEM: &str = "problem ";
+
 /// The identity of a resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ResourceKey {

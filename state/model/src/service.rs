@@ -395,7 +395,7 @@ impl ServiceSpec {
         let rules = self.slot_volumes.iter().map(SlotVolumeSpec::weight).chain(rules);
         let lists = dependencies.chain(rules).sum::<usize>()
             + self.failover.weight()
-            + self.routes.iter().map(RouteSpec::weight).sum::<usize>()
+            + self.routes.iter().map(RouteSpec::size).sum::<usize>()
             + self.task_metadata.weight();
         weight(&self.all_labels()) + self.task_template.weight() + lists
     }

@@ -37,6 +37,14 @@ impl NamespaceSpec {
         )
     }
 
+    /// Whether a route may have this host.
+    pub fn has_host(&self, host: &str) -> bool {
+        self.allow.iter().any(|it| {
+            let Allowance::Host(allowed) = it else { return false };
+            allowed.strip_prefix('*').map_or(host == allowed, |domain| host.ends_with(domain))
+        })
+    }
+
     /// Why users may not choose a subnet or an address; `None` if they may.
     pub fn subnet_refusal(&self, wanted: Subnet) -> Option<String> {
         let covers = |it: &Allowance| {

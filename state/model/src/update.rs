@@ -125,6 +125,9 @@ pub struct UpdatePolicy {
     /// Whether an update waits without a time limit while a new task has no node. Not available for rollbacks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_nodes: bool,
+    /// The percentage of the requests to the service's routes that the canary gets, whatever its number of tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary_weight: Option<u8>,
 }
 
 /// The slots that updates leave out.
@@ -151,6 +154,7 @@ impl Default for UpdatePolicy {
             auto_promote: false,
             hold: None,
             wait_for_nodes: false,
+            canary_weight: None,
         }
     }
 }
@@ -180,6 +184,10 @@ impl UpdatePolicy {
         if self.auto_promote && self.canary.is_none() {
             let reason = "only an update with a canary is promoted: set Canary, too";
             return Err(SpecError::new(&format!("{field}.AutoPromote"), reason));
+        }
+        if self.canary_weight.is_some_and(|it| self.canary.is_none() || !(1..100).contains(&it)) {
+            let reason = "must be from 1 to 99, and needs a canary";
+            return Err(SpecError::new(&format!("{field}.CanaryWeight"), reason));
         }
         if self.hold == Some(Hold::UpTo(0)) {
             let reason = "must be above 0: leave it out for an update of all slots";

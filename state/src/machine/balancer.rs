@@ -26,6 +26,8 @@ impl Change<'_> {
         let network = network.ok_or_else(missing)?;
         let ports: Vec<Port> = spec.published().collect();
         self.check_floating(id, spec)?;
+        self.check_routes(id.raw(), &spec.namespace, &spec.routes)
+            .map_err(|error| Rejection::Invalid { kind: Kind::Balancer, error })?;
         self.check_ports_of_services(None, &ports)?;
         self.check_ports_of_balancers(Some(id), Kind::Balancer, &ports)?;
         if !self.view.addresses.contains_key(&(network, Holder::Balancer(id))) {

@@ -33,6 +33,7 @@ mod record;
 mod recover;
 mod requests;
 mod resource;
+mod route;
 mod run;
 mod run_limit;
 mod run_rules;

@@ -40,43 +40,8 @@ impl Change<'_> {
         self.check_uses(spec).map_err(invalid)?;
         self.check_file_systems(spec).map_err(invalid)?;
         self.check_chosen(id, spec).map_err(invalid)?;
-        self.check_routes(id, spec).map_err(invalid)?;
+        self.check_routes(id.raw(), &spec.namespace, &spec.routes).map_err(invalid)?;
         self.check_ports(id, &spec.task_template.ports)
-    }
-
-    /// Refuses a route that another service has, and a host of another namespace: a path below it would get the
-    /// host's cookies.
-    fn check_routes(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), SpecError> {
-        let holders = |host: &str| {
-            let has = |it: &&Arc<Service>| {
-                !it.removing && it.spec.routes.iter().any(|it| it.host == host)
-            };
-            Vec::from_iter(self.view.services_with(Feature::Host(host)).filter(has).cloned())
-        };
-        for route in &spec.routes {
-            let mut others = holders(&route.host);
-            let has = |it: &Arc<Service>| {
-                it.id != id && it.spec.routes.iter().any(|it| it.has_address_of(route))
-            };
-            if others.iter().any(has) {
-                return Err(SpecError::new(
-                    "Routes",
-                    format!("another service has the route {}", route.address()),
-                ));
-            }
-            if others.is_empty()
-                && let Some((_, domain)) = route.host.split_once('.')
-            {
-                others = holders(&format!("*.{domain}"));
-            }
-            if others.iter().any(|it| it.spec.namespace != spec.namespace) {
-                return Err(SpecError::new(
-                    "Routes",
-                    format!("another namespace has the host {}", route.host),
-                ));
-            }
-        }
-        Ok(())
     }
 
     /// Refuses ports that another service or a balancer needs on the same nodes.

@@ -20,7 +20,7 @@ fn unsupported_input_is_explained_and_refused() -> Result<()> {
             ),
             ("deployment.spec.revisionHistoryLimit", "Differs from Kubernetes: at least one"),
             ("cronjob --recursive", r"image\s+<string> -required-"),
-            ("ingress", "served by an ingress controller"),
+            ("ingress", "unless you install a controller"),
         ] {
             node.says(&format!("kubectl explain {field}"), note)?;
         }

@@ -17,6 +17,7 @@ mod foreign;
 mod guards;
 mod helm;
 mod identity;
+mod ingresses;
 mod inputs;
 mod jobs;
 mod lifecycle;

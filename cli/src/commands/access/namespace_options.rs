@@ -17,7 +17,7 @@ pub(crate) struct Settings {
     /// The cpu, memory or pids of a task that declares no limit
     #[arg(long, value_name = "KEY=AMOUNT", value_delimiter = ',')]
     default_limit: Vec<String>,
-    /// Allow port=8000-8099, bind=PATH[:ro], device=, node=, toleration=, priority=, network=, address=
+    /// Allow port=8000-8099, bind=PATH[:ro], device=, node=, toleration=, priority=, network=, address=, host=
     /// or host-users
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     allow: Vec<Allowance>,

@@ -75,7 +75,8 @@ pub(super) struct Lists {
         long_help = "Serve HTTP and HTTPS for a host on every node; may be repeated. The program \
             listens on PORT, by default the target of its only published port, or else 80. \
             Options follow after commas: h2c, strip-path, sticky, gzip, redirect=on|off, \
-            allow=ADDRESS[/BITS], max-body=SIZE, rate=N (requests a minute), timeout=DURATION"
+            allow=ADDRESS[/BITS], max-body=SIZE, rate=N (requests a minute), timeout=DURATION, \
+            auth=SECRET (htpasswd), cert=SECRET (PEM), acme=off, cors=ORIGIN, header=NAME:VALUE, weight=PERCENT"
     )]
     routes: Vec<RouteSpec>,
     /// Run only on nodes that match a rule like ATTRIBUTE==VALUE; may be repeated

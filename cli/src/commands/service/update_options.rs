@@ -74,6 +74,9 @@ pub(super) struct UpdateOptions {
     /// 0]
     #[arg(long, value_name = "N|N%")]
     canary: Option<Share>,
+    /// Send this percentage of the requests of routes to the canary; 0 treats all tasks alike [default: 0]
+    #[arg(long, value_name = "PERCENT")]
+    canary_weight: Option<u8>,
     /// Promote the canary automatically once it has run for --update-monitor [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true",
         require_equals = true)]
@@ -158,7 +161,10 @@ impl UpdateOptions {
             spec.update.canary = Some(share).filter(|share| some(*share));
             // Without a canary, there is nothing to promote.
             spec.update.auto_promote &= spec.update.canary.is_some();
+            spec.update.canary_weight.take_if(|_| spec.update.canary.is_none());
         }
+        spec.update.canary_weight =
+            self.canary_weight.or(spec.update.canary_weight).filter(|it| *it > 0);
         spec.update.auto_promote = self.auto_promote.unwrap_or(spec.update.auto_promote);
         Given {
             parallelism: self.update_parallelism,

@@ -3,21 +3,25 @@
 use core::net::SocketAddrV4;
 
 use swarm_model::balancer::{BalancerPort, BalancerSpec};
+use swarm_model::feature::Feature;
 use swarm_model::ingress::{INGRESS, INGRESS_ID};
 use swarm_model::kind::network::{NetworkSpec, POOL, PREFIX, SITE_PREFIX};
 use swarm_model::kind::{Declaration, ObjectSpec};
 use swarm_model::listen::ListenAddress;
 use swarm_model::port::{ANY, Port, PublishMode};
 use swarm_model::reference::NetworkReference;
+use swarm_model::route::{ALL_HOSTS, PathMatch, RouteSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::subnet::Subnet;
-use swarm_model::tenant::Level;
+use swarm_model::tenant::{Allowance, Level};
 use swarm_model::tenant_network;
 
 use super::review::Review;
 
 /// The most networks of a sandboxed tenant, beside its default network. The pool has 2,048 subnets.
 const NETWORKS_MAX: usize = 32;
+/// The most routes of a tenant. Each can cost every node a key and a file of passwords.
+const ROUTES_MAX: usize = 128;
 
 pub(super) fn service(review: &mut Review<'_>, spec: &ServiceSpec) {
     let (record, template) = (review.record, &spec.task_template);
@@ -38,13 +42,37 @@ pub(super) fn service(review: &mut Review<'_>, spec: &ServiceSpec) {
         }
     }
     if record.tenant.is_some() {
-        if !spec.routes.is_empty() {
-            review.refuse("Routes", "a tenant cannot have HTTP routes");
-        }
+        routes(review, spec.name.as_str(), &spec.routes);
         if template.names_no_network() {
             review.refuse("Networks", "the container of a tenant needs a network");
         }
         template.runtime.program().networks.iter().for_each(|it| joined(review, it));
+    }
+}
+
+/// `name` is that of the service or balancer.
+fn routes(review: &mut Review<'_>, name: &str, routes: &[RouteSpec]) {
+    if routes.is_empty() {
+        return;
+    }
+    let mut others = review.view.routed_with(Feature::Routed);
+    others.retain(|it| *it.namespace() == review.record.spec.name && it.name() != name);
+    if others.iter().map(|it| it.routes().len()).sum::<usize>() + routes.len() > ROUTES_MAX {
+        review.refuse("Routes", format!("a tenant has at most {ROUTES_MAX} routes"));
+    }
+    for route in routes {
+        if route.host == ALL_HOSTS {
+            review.refuse("Routes", "the route of a tenant needs a host");
+        } else if !review.record.spec.has_host(&route.host) {
+            review.lacks("Routes", &Allowance::Host(route.host.clone()));
+        }
+        // All routes of a node wait for a costly one.
+        let is_pattern = route.path_match == Some(PathMatch::Pattern);
+        review.refuse_if(
+            is_pattern && review.record.is_sandboxed(),
+            "Routes",
+            "regular expressions in paths",
+        );
     }
 }
 
@@ -144,8 +172,10 @@ fn balancer(review: &mut Review<'_>, spec: &BalancerSpec) {
         alias_of: _,
         clients: _,
         local_only: _,
+        routes: _,
         owner: _,
     } = spec;
+    routes(review, spec.name.as_str(), &spec.routes);
     if review.view.network_of(spec).is_some_and(|it| review.view.is_borrowed(namespace, it)) {
         review.refuse(
             "Network",

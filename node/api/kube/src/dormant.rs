@@ -1,5 +1,5 @@
-//! Settings that delete, evict or grant, and that an earlier version has stored and ignored. Such a setting stays
-//! without an effect until it is set anew, so that an upgrade does none of this. Links of the record note that.
+//! Settings that delete, evict, grant or expose, and that an earlier version has stored and ignored. Such a
+//! setting has no effect until it is set anew, so that an upgrade does none of this. The record's links note that.
 
 use serde_json::Value;
 use swarm_model::access::Grantee;
@@ -26,10 +26,14 @@ pub const TOLERATIONS: [&str; 3] = [
 /// The cluster's own groups among the subjects of a binding.
 pub const GROUPS: &str = "/subjects";
 
+/// The rules of an Ingress.
+pub const ROUTES: &str = "/spec";
+
 /// These have an effect in a record of version 0.10.0 or later, unless it has the link [`IGNORES`].
 const SINCE_0_10: [&str; 4] = [WHEN_DELETED, OWNERS, TTL[0], TTL[1]];
 /// These have an effect only with the link [`ENFORCES`].
-const SINCE_0_11: [&str; 5] = [WHEN_SCALED, GROUPS, TOLERATIONS[0], TOLERATIONS[1], TOLERATIONS[2]];
+const SINCE_0_11: [&str; 6] =
+    [ROUTES, WHEN_SCALED, GROUPS, TOLERATIONS[0], TOLERATIONS[1], TOLERATIONS[2]];
 const IGNORES: &str = "ignores ";
 const ENFORCES: &str = "enforces ";
 
@@ -55,6 +59,7 @@ fn values<'a>(kind: &str, body: &'a Value, setting: &str) -> Vec<&'a Value> {
         it["kind"] == "Group" && group.is_some_and(|it| !matches!(it, Grantee::Group(_)))
     };
     match setting {
+        ROUTES => Vec::from_iter((kind == "Ingress").then_some(found)),
         OWNERS => items.map(|it| &it["uid"]).collect(),
         GROUPS => items.filter(is_own_group).map(|it| &it["name"]).collect(),
         _ if TOLERATIONS.contains(&setting) => items
@@ -97,6 +102,10 @@ pub fn pass_on(old: Option<&ResourceSpec>, new: &Value, record: &mut ResourceSpe
 
 /// The warning about a setting without an effect.
 pub fn warning(setting: &str) -> String {
+    if setting == ROUTES {
+        return "spec: the cluster's proxy serves an Ingress from before version 0.13.0 only after a \
+                change of its spec".to_owned();
+    }
     let field = setting.trim_start_matches('/').replace('/', ".");
     let version = if SINCE_0_11.contains(&setting) { "0.11.0" } else { "0.10.0" };
     let part = match setting {

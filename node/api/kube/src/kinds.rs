@@ -20,7 +20,7 @@ pub(crate) struct Kind {
 pub(crate) const RBAC: &str = "rbac.authorization.k8s.io/v1";
 const ADMISSION: &str = "admissionregistration.k8s.io/v1";
 const NETWORKING: &str = "networking.k8s.io/v1";
-const ROUTED: Effect = Differs("served by an ingress controller that you install, such as Traefik");
+const ROUTED: Effect = Differs("HTTP routes, unless you install a controller");
 const NO_CSI: Effect = Refused(
     "there are no CSI plug-ins: use the default StorageClass, or a PersistentVolume with nfs",
 );

@@ -25,6 +25,7 @@ mod history;
 mod holds;
 pub mod hook;
 mod immutable;
+pub mod ingress;
 mod job;
 mod kept;
 mod kinds;

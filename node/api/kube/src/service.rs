@@ -21,7 +21,7 @@ use crate::unmanaged_targets;
 
 /// The balancer of a Service without a selector selects this label. The label is invalid in Kubernetes, so no pod
 /// has it.
-const NO_PODS: &str = "io.kubernetes.service:no-selector";
+pub(crate) const NO_PODS: &str = "io.kubernetes.service:no-selector";
 
 /// The balancer of a Service.
 pub(crate) fn balancer(
@@ -88,6 +88,7 @@ pub(crate) fn balancer(
         address: if let Front::Floating(address) = front { Some(address) } else { None },
         clients: clients(&spec),
         local_only: spec.get("internalTrafficPolicy").str() == "Local",
+        routes: Vec::new(),
         owner: Default::default(),
     };
     assigned.extend(

@@ -254,6 +254,8 @@ fn differences(
             }
         }
     }
+    // A controller keeps the objects of a kind without a translation.
+    changed.retain(|key| !crate::kinds::is_plain(&key.kind) || gone.contains(key));
     changes.removed = changed.iter().flat_map(|key| ownership.unneeded(after, key)).collect();
     Changes { removed_resources: gone, ..changes }
 }

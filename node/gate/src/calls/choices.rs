@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_control::subnets::{self, Routes};
+use swarm_model::feature::Feature;
 use swarm_model::kind::Kind;
 use swarm_model::namespace::Namespace;
 use swarm_model::object::Object;
 use swarm_model::port::HostPort;
+use swarm_model::route::Routed;
 use swarm_model::subnet::Subnet;
 
 use crate::pass::Pass;
@@ -16,6 +18,18 @@ impl Pass {
     /// The ports with this number that any service, balancer or task publishes.
     pub fn published_at(&self, number: u16) -> BTreeSet<HostPort> {
         self.gate.backend.view().published_at(number)
+    }
+
+    /// The ports that the HTTP proxies have only for Ingress objects.
+    pub fn ports_of_ingresses(&self) -> Vec<u16> {
+        let view = self.gate.backend.view();
+        let is_of_service = |it: &Routed<'_>| matches!(it, Routed::Service(_));
+        let all = view.routed_with(Feature::Routed);
+        if all.is_empty() || all.iter().any(is_of_service) {
+            Vec::new()
+        } else {
+            view.routing().ports().into()
+        }
     }
 
     /// The subnets of all networks.

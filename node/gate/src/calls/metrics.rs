@@ -24,6 +24,7 @@ const OF_NODES: &[&str] = &[
     "swarm_log_",
     "swarm_peer_",
     "swarm_raft_",
+    "swarm_route_",
     "swarm_start_",
     "swarm_store_",
 ];

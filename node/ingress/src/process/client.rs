@@ -11,7 +11,7 @@ use std::time::Duration;
 use swarm_model::id::NodeId;
 
 use super::messages::{Request, Response, Status, receive, send};
-use crate::report::Entry;
+use crate::report::{Counters, Entry};
 use crate::table::Table;
 use crate::url::Scheme;
 
@@ -80,6 +80,14 @@ impl Client {
             return Err(io::ErrorKind::InvalidData.into());
         };
         Ok(entries)
+    }
+
+    /// The counters of each backend, with the names of its route and of itself.
+    pub fn counters(&self) -> io::Result<Vec<(String, String, Counters)>> {
+        let (Response::Counters(all), ..) = self.ask(&Request::Counters, None)? else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        Ok(all)
     }
 
     /// Replaces its table, and the nodes that it avoids.

@@ -15,11 +15,11 @@ use rustix::net::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::report::Entry;
+use crate::report::{Counters, Entry};
 use crate::table::Table;
 
 /// The revision of the table. It tells apart builds with the same version.
-pub const PROTOCOL: u32 = 1;
+pub const PROTOCOL: u32 = 2;
 /// Time limit for each read and write.
 const PATIENCE: Duration = Duration::from_secs(10);
 const MESSAGE_MAX: u32 = 64 << 20;
@@ -41,6 +41,7 @@ pub(super) enum Request {
     /// Stops accepting, and exits after the last connection.
     Drain,
     End,
+    Counters,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +50,7 @@ pub(super) enum Response {
     Status(Status),
     Log(Vec<(Duration, Entry)>),
     Failed(String),
+    Counters(Vec<(String, String, Counters)>),
 }
 
 /// The state of a proxy.

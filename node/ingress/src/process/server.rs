@@ -104,6 +104,7 @@ impl Server {
         match request {
             Request::Status => return Ok((Response::Status(self.status.clone()), None)),
             Request::Log => return Ok((Response::Log(self.proxy.log()), None)),
+            Request::Counters => return Ok((Response::Counters(self.proxy.counters()), None)),
             Request::Share(port) => {
                 let side = self.status.ports.iter().position(|own| *own == Some(port));
                 let shared =

@@ -13,6 +13,7 @@ use crate::name::Name;
 use crate::namespace::Namespace;
 use crate::owner::Owner;
 use crate::port::{HostPort, PORTS_MAX, Port, Protocol, PublishMode};
+use crate::route::RouteSpec;
 use crate::spec_error::SpecError;
 use crate::traffic::AddressRange;
 
@@ -69,6 +70,9 @@ pub struct BalancerSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub address: Option<Ipv4Addr>,
+    /// The HTTP routes that lead to the containers. Each names one of the balancer's ports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<RouteSpec>,
     /// Who manages it.
     #[serde(skip)]
     pub owner: Owner,
@@ -116,6 +120,19 @@ impl BalancerSpec {
     /// The first of `ports` that the balancer has, too.
     pub fn common_port(&self, mut ports: impl Iterator<Item = HostPort>) -> Option<HostPort> {
         ports.find(|port| self.ports.iter().any(|it| it.front() == *port))
+    }
+
+    /// The index of the port that a route leads to.
+    pub fn port_of(&self, route: &RouteSpec) -> Option<usize> {
+        self.ports.iter().position(|it| (it.protocol, it.port) == (Protocol::Tcp, route.port))
+    }
+
+    fn validate_routes(&self) -> Result<(), SpecError> {
+        crate::route::validate(&self.routes)?;
+        let stray = self.routes.iter().find(|it| self.port_of(it).is_none());
+        stray.map_or(Ok(()), |it| {
+            Err(SpecError::new("Routes", format!("the balancer has no TCP port {}", it.port)))
+        })
     }
 
     /// The ports that are published on all nodes.
@@ -196,6 +213,7 @@ impl Named for BalancerSpec {
                 return refuse(format!("port {twice}/{protocol} is published twice"));
             }
         }
+        self.validate_routes()?;
         validate_labels("Labels", &self.all_labels())
     }
 }

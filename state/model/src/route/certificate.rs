@@ -17,6 +17,8 @@ pub const LOCAL_CA: &str = "route/ca";
 pub struct RouteCertificate {
     /// Whether the certificate that clients get is from ACME, and not from the local CA.
     pub is_acme: bool,
+    /// Whether it is the user's own.
+    pub is_supplied: bool,
     /// When it expires.
     pub expires_at: Option<Timestamp>,
     /// Whether the first certificate from ACME is on its way.

@@ -19,6 +19,8 @@ pub struct RoutingSpec {
     pub acme_directory: String,
     /// The CAs that are trusted for that URL, as PEM; those of the managers' machines by default.
     pub acme_authorities: String,
+    /// Each change of this number replaces the local CA, the ACME account and the keys of all hosts.
+    pub key_generation: u32,
 }
 
 impl RoutingSpec {

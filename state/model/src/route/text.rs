@@ -4,12 +4,12 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::spec::RouteSpec;
+use super::spec::{CorsSpec, RouteSpec};
 use crate::traffic::AddressRange;
 use crate::units::{millis, parse_duration, parse_size};
 
 const OPTIONS: &str = "h2c, strip-path, sticky, gzip, redirect=on|off, allow=ADDRESS[/BITS], max-body=SIZE, \
-    rate=N, timeout=DURATION";
+    rate=N, timeout=DURATION, auth=SECRET, cert=SECRET, acme=off, cors=ORIGIN, header=NAME:VALUE, weight=N";
 
 impl FromStr for RouteSpec {
     type Err = String;
@@ -53,14 +53,34 @@ impl RouteSpec {
                 self.timeout_ms =
                     Some(millis(parse_duration(value, Duration::from_millis(1)).ok()?));
             }
+            ("auth", Some(value)) => self.password_secret = Some(value.parse().ok()?),
+            ("cert", Some(value)) => self.certificate_secrets.push(value.parse().ok()?),
+            ("acme", Some("off")) => self.no_acme = true,
+            ("cors", Some(value)) => {
+                self.cors.get_or_insert_with(usual_cors).origins.push(value.to_owned())
+            }
+            ("header", Some(value)) => {
+                let (name, value) = value.split_once(':')?;
+                self.response_headers.insert(name.to_owned(), value.trim().to_owned());
+            }
+            ("weight", Some(value)) => self.weight = Some(value.parse().ok()?),
             _ => return None,
         }
         Some(())
     }
 }
 
+fn usual_cors() -> CorsSpec {
+    CorsSpec {
+        methods: ["GET", "POST", "PUT", "PATCH", "DELETE"].map(str::to_owned).into(),
+        headers: ["Authorization", "Content-Type"].map(str::to_owned).into(),
+        credentials: true,
+        ..CorsSpec::default()
+    }
+}
+
 /// An address, `FIRST-LAST`, or a subnet of either family.
-fn range(text: &str) -> Option<AddressRange> {
+pub fn range(text: &str) -> Option<AddressRange> {
     let Some((address, bits)) = text.split_once('/') else { return text.parse().ok() };
     let bits: u32 = bits.parse().ok()?;
     let (first, last) = match address.parse().ok()? {
@@ -99,6 +119,7 @@ mod tests {
             sticky: true,
             gzip: true,
             timeout_ms: Some(90_000),
+            ..RouteSpec::default()
         };
         assert_eq!(text.parse(), Ok(expected));
     }
@@ -118,6 +139,11 @@ mod tests {
             ("shop/a/../b", "the path"),
             ("shop/a%2Fb", "the path"),
             ("shop,rate=0", "the rate"),
+            ("shop,weight=101", "the weight"),
+            ("shop,weight=5,auth=users", "a route with a weight"),
+            ("*,cert=own", "a certificate needs a host"),
+            ("shop,header=a b:c", "a header"),
+            ("other-hosts.invalid", "the host"),
             ("shop,timeout=0s", "the timeout"),
             ("shop,allow=10.0.0.0/33", "\"allow=10.0.0.0/33\" is not"),
             ("shop,gzip=off", "\"gzip=off\" is not"),

@@ -30,6 +30,8 @@ pub enum Allowance {
     Network(Name),
     /// Addresses and subnets that users may choose.
     Address(Subnet),
+    /// A host of HTTP routes. A wildcard covers all names below its domain.
+    Host(String),
     /// Tasks may run on nodes that cannot give them user ids of their own.
     HostUsers,
 }
@@ -90,12 +92,16 @@ impl FromStr for Allowance {
                 let subnet = value.parse().ok().or_else(|| value.parse().ok().map(Subnet::one));
                 (subnet.map(Self::Address), "address=IP or a subnet, like address=172.28.0.0/16")
             }
+            "host" => (
+                word.filter(|it| crate::route::is_host(it)).map(Self::Host),
+                "host=NAME or host=*.DOMAIN, in lower case",
+            ),
             "host-users" => {
                 (value.is_empty().then_some(Self::HostUsers), "host-users without a value")
             }
             _ => (
                 None,
-                "port=, bind=, device=, node=, toleration=, priority=, network=, address= or host-users",
+                "port=, bind=, device=, node=, toleration=, priority=, network=, address=, host= or host-users",
             ),
         };
         found
@@ -136,6 +142,7 @@ impl fmt::Display for Allowance {
             Self::Priority(most) => write!(f, "priority={most}"),
             Self::Network(name) => write!(f, "network={name}"),
             Self::Address(subnet) => write!(f, "address={subnet}"),
+            Self::Host(name) => write!(f, "host={name}"),
             Self::HostUsers => f.write_str("host-users"),
         }
     }
@@ -160,7 +167,8 @@ mod tests {
     #[test]
     fn allowances_keep_their_text_and_bad_ones_are_refused() {
         let good = "port=80 port=8000-8099 bind=/srv/shop:ro device=/dev/ttyS0 priority=70 \
-                    node=node.labels.team==shop toleration=gpu network=proxy address=172.28.0.0/16 host-users";
+                    node=node.labels.team==shop toleration=gpu network=proxy address=172.28.0.0/16 host-users \
+                    host=*.shop.example";
         for text in good.split(' ') {
             assert_eq!(text.parse::<Allowance>().map(|it| it.to_string()).as_deref(), Ok(text));
         }

@@ -7,6 +7,7 @@ mod definitions;
 mod endpoints;
 mod events;
 mod garbage;
+mod ingresses;
 mod jobs;
 mod namespaces;
 mod runner;
@@ -28,6 +29,7 @@ const ALL: &[Controller] = &[
     Controller(endpoints::wakes, |node, view, key| endpoints::reconcile(node, view, key).boxed()),
     Controller(events::wakes, |node, view, key| events::reconcile(node, view, key).boxed()),
     Controller(garbage::wakes, |node, view, key| garbage::reconcile(node, view, key).boxed()),
+    Controller(ingresses::wakes, |node, view, key| ingresses::reconcile(node, view, key).boxed()),
     Controller(jobs::wakes, |node, view, key| jobs::reconcile(node, view, key).boxed()),
     Controller(namespaces::wakes, |node, view, key| namespaces::reconcile(node, view, key).boxed()),
     Controller(tolerations::wakes, |node, view, key| {

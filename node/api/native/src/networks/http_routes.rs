@@ -5,6 +5,7 @@ use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use swarm_control::rootless::is_proxied;
+use swarm_model::feature::Feature;
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::route::RouteCertificate;
 
@@ -20,7 +21,7 @@ use crate::state::Api;
 pub struct RouteEntry {
     /// Its host and path.
     pub route: String,
-    /// Its service, after the namespace unless that is the default one.
+    /// Its service or balancer, after the namespace unless that is the default one.
     pub service: String,
     /// The port of the tasks.
     pub port: u16,
@@ -48,25 +49,22 @@ pub(crate) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     params.allow(&["stale"])?;
     let (view, mut entries) = (api.backend.widest_view(), Vec::new());
     let of_nodes = api.backend.proxy_problems().await;
-    for service in view.routed_services() {
-        let spec = &service.spec;
-        let tasks = view
-            .tasks_of(service.id)
-            .filter(|task| task.takes_work() && !is_proxied(&view, task))
-            .count();
-        for route in &spec.routes {
-            let certificate = api.backend.route_certificate(&route.host);
+    for holder in view.routed_with(Feature::Routed) {
+        for route in holder.routes() {
+            let certificate = api.backend.route_certificate(route.certificate_host());
             let failing = certificate.iter().filter(|it| !it.problem.is_empty());
             let errors =
                 failing.map(|it| format!("{}: {}", it.problem, it.advice)).chain(of_nodes.clone());
+            let errors = view.route_obstacle(holder, route).into_iter().chain(errors);
+            let targets = view.route_targets(holder, route);
             entries.push(RouteEntry {
                 route: route.address(),
-                service: match spec.namespace.is_default() {
-                    true => spec.name.to_string(),
-                    false => format!("{}/{}", spec.namespace, spec.name),
+                service: match holder.namespace() {
+                    namespace if namespace.is_default() => holder.name().to_owned(),
+                    namespace => format!("{namespace}/{}", holder.name()),
                 },
                 port: route.port,
-                tasks,
+                tasks: targets.iter().filter(|(task, _)| !is_proxied(&view, task)).count(),
                 error: Vec::from_iter(errors).join("; "),
                 certificate,
             });

@@ -30,6 +30,9 @@ pub(crate) async fn check(backend: &Pass, op: &Op) -> Result<(), ApiError> {
     // The cluster itself listens on the ports that it knows, and the state machine reports their conflicts.
     let mut new = Vec::from_iter(declared);
     new.retain(|port| !backend.published_at(port.number).contains(port));
+    // An ingress controller may be installed after its objects. The proxies give way to a published port.
+    let yielding = backend.ports_of_ingresses();
+    new.retain(|port| !yielding.contains(&port.number));
     if new.is_empty() {
         return Ok(());
     }
