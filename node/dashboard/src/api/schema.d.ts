@@ -401,6 +401,14 @@ export interface components {
             Revision: number;
             RunMs: number;
         };
+        CorsSpec: {
+            Credentials?: boolean;
+            ExposedHeaders?: string[];
+            Headers?: string[];
+            MaxAgeS?: number | null;
+            Methods?: string[];
+            Origins?: string[];
+        };
         CredentialEntry: {
             CreatedAt: components["schemas"]["Timestamp"];
             Description?: string;
@@ -1060,6 +1068,7 @@ export interface components {
             State: components["schemas"]["PathState"];
             Via?: components["schemas"]["PathVia"];
         };
+        PathMatch: "exact" | "pattern";
         PathState: "up" | "silent" | "connecting" | "idle";
         PathVia: "direct" | "mesh" | "tcp" | "relay";
         Place: {
@@ -1357,19 +1366,48 @@ export interface components {
             Wave: number;
             Waves: components["schemas"]["WaveStatus"][];
         };
+        RouteCertificate: {
+            Advice?: string;
+            ExpiresAt?: components["schemas"]["Timestamp"] | null;
+            IsAcme?: boolean;
+            IsPending?: boolean;
+            IsSupplied?: boolean;
+            NextAttempt?: components["schemas"]["Timestamp"] | null;
+            Problem?: string;
+        };
+        RouteEntry: {
+            Certificate?: components["schemas"]["RouteCertificate"] | null;
+            Error: string;
+            Port: number;
+            Route: string;
+            Service: string;
+            Tasks: number;
+        };
         RouteSpec: {
+            CertificateSecrets?: components["schemas"]["Name"][];
             Clients?: components["schemas"]["AddressRange"][];
+            Closed?: string;
+            Cors?: components["schemas"]["CorsSpec"] | null;
             Gzip?: boolean;
             H2c?: boolean;
             Host?: string;
             MaxBodyBytes?: number | null;
+            NoAcme?: boolean;
+            OpenRequests?: number | null;
+            PasswordSecret?: components["schemas"]["Name"] | null;
             Path?: string;
+            PathMatch?: components["schemas"]["PathMatch"] | null;
             Port?: number;
             RatePerMinute?: number | null;
             Redirect?: boolean | null;
+            ResponseHeaders?: {
+                [key: string]: string;
+            };
+            Rewrite?: string;
             Sticky?: boolean;
             StripPath?: boolean;
             TimeoutMs?: number | null;
+            Weight?: number | null;
         };
         RoutingSpec: {
             AcmeAuthorities?: string;
@@ -1377,6 +1415,7 @@ export interface components {
             AcmeEmail?: string;
             HttpPort?: number | null;
             HttpsPort?: number | null;
+            KeyGeneration?: number;
         };
         Rule: {
             Groups: string[];
@@ -1914,6 +1953,7 @@ export interface components {
         UpdatePolicy: {
             AutoPromote?: boolean;
             Canary?: components["schemas"]["Share"] | null;
+            CanaryWeight?: number | null;
             DelayMs?: number;
             FailureAction?: components["schemas"]["FailureAction"] | null;
             Hold?: components["schemas"]["Hold"] | null;

@@ -2,6 +2,7 @@
 import {
   Activity,
   Box,
+  Globe,
   HardDrive,
   KeyRound,
   Layers,
@@ -26,6 +27,7 @@ import { NodeScreen } from "../screens/nodes/node";
 import { NodesScreen } from "../screens/nodes/list";
 import { OverviewScreen } from "../screens/overview/screen";
 import { ResourcesScreen } from "../screens/resources";
+import { RoutesScreen } from "../screens/routes";
 import { ServicesScreen } from "../screens/services/list";
 import { ServiceScreen } from "../screens/services/service";
 import { VolumesScreen } from "../screens/volumes/list";
@@ -82,6 +84,14 @@ const SCREENS: Screen[] = [
     rights: ["list persistentvolumeclaims"],
     view: VolumesScreen,
     detail: { view: VolumeScreen, nameAt: 2 },
+  },
+  {
+    id: "routes",
+    title: "Routes",
+    icon: Globe,
+    group: "Cluster",
+    rights: ["get nodes/stats"],
+    view: RoutesScreen,
   },
   {
     id: "resources",

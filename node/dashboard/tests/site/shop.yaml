@@ -2,6 +2,7 @@ services:
   web:
     image: nginx:1.27
     command: [nginx]
+    x-routes: [shop.example.org]
     ports: ["8080:80"]
     configs: [{ source: nginx, target: /etc/nginx.conf }]
     deploy:
@@ -10,6 +11,7 @@ services:
   api:
     image: registry.example/shop/api:2.4.1
     command: [api]
+    x-routes: ["shop.example.org/api:9000"]
     environment: { DATABASE_URL: "postgres://shop:value-of-a-variable@db/shop", LOG_FORMAT: json }
     secrets: [db-password]
     deploy:

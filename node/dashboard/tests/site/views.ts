@@ -13,6 +13,7 @@ export const SCREENS: View[] = [
   ["nodes", "nodes", "3 of 4 ready"],
   ["node", "nodes/rack-1", "shop_db.1"],
   ["volumes", "volumes", "Node down"],
+  ["routes", "routes", "shop.example.org/api"],
   ["networks", "resources/networks", "shop_default"],
   ["events", "activity/events", "shop_payments"],
   ["users", "access/users", "user:on-call"],
