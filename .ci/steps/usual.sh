@@ -75,6 +75,9 @@ try_dev() { # COMMAND...
         }
         sleep 0.2
     done
+    "${swarm[@]}" route ca >"$logs/ca.pem"
+    curl --silent --show-error --fail --noproxy '*' --retry 9 --retry-all-errors --cacert "$logs/ca.pem" "$(grep -o 'https://127.*' "$out")" |
+        grep 'hello from a container' || fail "the example does not answer over HTTPS"
     "${swarm[@]}" service scale hello=6
     "${swarm[@]}" service ls | grep '6/6' || fail "the example does not scale"
     "${swarm[@]}" service rm hello

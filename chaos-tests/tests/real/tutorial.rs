@@ -2,7 +2,7 @@
 //!
 //! The machines have no way out, so the images are loaded instead of pulled, and a local server stands in for ntfy.
 
-mod images;
+pub(crate) mod images;
 mod machines;
 mod output;
 
@@ -19,8 +19,15 @@ use crate::support::LONG;
 /// The machine whose power is cut.
 const LOST: &str = "box3";
 /// Parts of the commands that change nothing. Like a reader, the test repeats them until the cluster has caught up.
-const READS: [&str; 6] =
-    ["curl ", " node ls", " service ps ", " stack services ", " volume backups ", "\"select "];
+const READS: [&str; 7] = [
+    "curl ",
+    " route ca",
+    " node ls",
+    " service ps ",
+    " stack services ",
+    " volume backups ",
+    "\"select ",
+];
 /// Keeps the state of the test's host out of the alerts.
 const IGNORE_HOST: &str = "for rule in disk-usage disk-filling memory-usage doctor; do
     swarm alert rule set $rule --off; done";

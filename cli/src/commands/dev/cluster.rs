@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::node::Availability;
+use swarm_model::route::RoutingSpec;
 use swarm_native::types::{Info, NodeEntry};
 use swarm_node::setup::{InitOptions, JoinOptions};
 use swarm_options::address::DEFAULT_PORT;
@@ -64,6 +65,16 @@ impl DevCluster {
         Ok(Self { dir, addresses, nodes: Vec::new(), _reservation: reservation })
     }
 
+    /// Routes get ports that no other `swarm dev` has, and that need no privileged program to give way.
+    pub(super) fn routing(&self) -> RoutingSpec {
+        let step = self.addresses[0].port() - DEFAULT_PORT;
+        RoutingSpec {
+            http_port: Some(18_080 + step),
+            https_port: Some(18_443 + step),
+            ..RoutingSpec::default()
+        }
+    }
+
     /// Starts all nodes.
     ///
     /// # Errors
@@ -80,7 +91,10 @@ impl DevCluster {
                     listen: address,
                     advertise: address,
                     availability: Availability::Active,
-                    spec: ClusterSpec::default(),
+                    spec: ClusterSpec {
+                        routing: Some(Box::new(self.routing())),
+                        ..ClusterSpec::default()
+                    },
                     labels: Default::default(),
                     offers: Default::default(),
                 })?;

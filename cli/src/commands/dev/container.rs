@@ -2,16 +2,23 @@
 //! registry is needed.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::fs;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use hyper::Response;
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use serde_json::json;
 use swarm_model::service::ServiceSpec;
 use swarm_native::json;
 use swarm_native::types::ImageName;
 use swarm_runtime::archive;
+use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use crate::client::{Client, Source};
@@ -23,20 +30,37 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Name of the image.
 const IMAGE: &str = "swarm-hello:1";
 
-/// Prints greetings until `end` completes.
+/// The host of the example's route, which is the address of the first node.
+pub(super) const HOST: &str = "127.0.0.1";
+
+/// Answers each HTTP request with `page`.
+async fn serve(page: &str) -> io::Result<()> {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 80)).await?;
+    loop {
+        let answer =
+            service_fn(|_request| async { Ok::<_, Infallible>(Response::new(page.to_owned())) });
+        let stream = TokioIo::new(listener.accept().await?.0);
+        // A client that leaves early is no failure of the example.
+        drop(Builder::new().keep_alive(false).serve_connection(stream, answer).await);
+    }
+}
+
+/// Prints and serves greetings until `end` completes.
 ///
 /// # Errors
 /// When stdout is closed.
 pub(super) async fn hello(end: impl Future<Output = ()>) -> Result<(), Failure> {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let page = format!("hello from a container on {name}, whose image is the program swarm\n");
     let said = async {
         loop {
-            line(&format!("hello from a container on {name}, whose image is the program swarm"))?;
+            line(page.trim_end())?;
             sleep(PAUSE).await;
         }
     };
     tokio::select! {
         failed = said => failed,
+        Err(error) = serve(&page) => Err(Failure::failed(format!("cannot serve HTTP: {error}"))),
         () = end => Ok(()),
     }
 }
@@ -62,6 +86,7 @@ pub(super) async fn service(client: &Client, scratch: &Path) -> Result<ServiceSp
     json::from_value(&json!({
         "Name": "hello-container",
         "Labels": { "example": "built-in" },
+        "Routes": [{ "Host": HOST }],
         "Mode": { "Replicated": { "Replicas": 1 } },
         "TaskTemplate": { "StopGraceMs": 2000, "Runtime": { "Container": {
             "Image": IMAGE,

@@ -198,6 +198,10 @@ async fn show(
         format!("swarm service ps {name}"),
     ];
     hints.extend(services.iter().find_map(twice_as_many));
+    if services.iter().flat_map(|it| &it.routes).any(|it| it.host == container::HOST) {
+        let [_, port] = cluster.routing().ports();
+        hints.push(format!("curl --cacert <(swarm route ca) https://{}:{port}/", container::HOST));
+    }
     if let Some(pid) = cluster.pid_of(info["Leader"].as_str().unwrap_or_default()).await
         && cluster.has_majority_without_one()
     {
