@@ -9,6 +9,7 @@ extern crate swarm_testing;
 #[cfg(test)]
 use swarm_testing::main;
 
+mod adoption;
 pub mod content;
 #[cfg(test)]
 mod copy_tests;
@@ -31,6 +32,7 @@ mod switch;
 mod tests;
 mod tree;
 
+pub use adoption::{Adoption, has_changed};
 pub use error::Error;
 pub use exchange::Peer;
 pub use folder::{Folder, MOUNTED_FILE, replaced_suffix};

@@ -33,7 +33,7 @@ pub fn now() -> Duration {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-fn ctime(about: &Metadata) -> Duration {
+pub(super) fn ctime(about: &Metadata) -> Duration {
     Duration::from_secs(about.ctime().unsigned_abs())
         + Duration::from_nanos(about.ctime_nsec().unsigned_abs())
 }

@@ -11,5 +11,5 @@ mod writer;
 pub use changes::{Changes, Pass, Stamp, now};
 pub use edit::Hasher;
 pub(crate) use edit::{Edit, PIECE_MAX, Piece, Sink};
-pub(crate) use reader::{PATH_COST, PATHS_MAX, Reader, size};
+pub(crate) use reader::{PATH_COST, PATHS_MAX, Reader, last_change, size};
 pub(crate) use writer::Writer;

@@ -7,13 +7,14 @@ use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::fs::CWD;
 use rustix::io::Errno;
 use swarm_file::shown::plain;
 use swarm_file::tree::{Attributes, Entry, HardLinks, Step, Walk, extent, open_directory};
 
-use super::changes::{Changes, Pass, Stamp};
+use super::changes::{Changes, Pass, Stamp, ctime};
 use super::edit::{Edit, Hasher, Meta, Name, PIECE_MAX, Piece, Sink};
 use crate::error::Error;
 
@@ -71,6 +72,20 @@ pub(crate) fn size(root: &Path, only: &[String]) -> Result<u64, Error> {
         Ok(())
     })?;
     Ok(bytes)
+}
+
+/// The time of the last change of anything in a tree.
+pub(crate) fn last_change(root: &Path) -> Result<Duration, Error> {
+    let mut last = Duration::ZERO;
+    walk(root, &[], &mut |path, found| {
+        last = last.max(match found {
+            Found::Leaf(entry) => ctime(&entry.about),
+            Found::End(dir) => ctime(&dir.metadata().map_err(unreadable(path))?),
+            Found::Directory | Found::Link(_) => Duration::ZERO,
+        });
+        Ok(())
+    })?;
+    Ok(last)
 }
 
 enum Found<'a> {
