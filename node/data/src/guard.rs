@@ -5,6 +5,7 @@
 
 mod departure;
 mod loss;
+mod namesakes;
 mod remount;
 
 use std::time::Duration;
@@ -19,6 +20,7 @@ use swarm_model::view::View;
 
 pub use self::departure::{Departure, judge_departure};
 pub use self::loss::judge_loss;
+pub use self::namesakes::Namesakes;
 pub use self::remount::judge_remount;
 use crate::copies::SnapshotKind;
 use crate::data_set::DataSet;

@@ -123,6 +123,9 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         spec.name = format!("{:032x}", rand::random::<u128>());
         spec.labels.insert(ANONYMOUS.to_owned(), String::new());
     }
+    if file_system.is_none() && spec.labels.contains_key("com.docker.compose.volume") {
+        call.node.0.check_deployed_volume(&spec.name).await?;
+    }
     let native = json!({
         "Name": spec.name,
         "Labels": spec.labels,

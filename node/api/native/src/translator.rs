@@ -125,6 +125,14 @@ impl Native {
             .map_err(refusal)
     }
 
+    /// Judges a volume that a deploy is about to create, before any container mounts it.
+    ///
+    /// # Errors
+    /// Status 409 if Docker has data in a volume of that name.
+    pub async fn check_deployed_volume(&self, name: &str) -> Result<(), Refusal> {
+        Box::pin(crate::data::docker_volumes::check_name(self.api(), name)).await.map_err(refusal)
+    }
+
     pub(super) fn api(&self) -> &Api {
         &self.replica.api
     }

@@ -4,6 +4,7 @@ mod choice;
 mod defaults;
 mod former;
 mod guard;
+mod namesakes;
 mod retention;
 
 use std::sync::Arc;

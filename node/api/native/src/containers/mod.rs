@@ -113,6 +113,7 @@ pub(super) async fn create(api: &Call, request: ContainerRequest) -> Result<Writ
     let spec = services::declared(api, &api.backend.view(), spec, None)?;
     let spec = node_ids::complete(api, spec, None).await?;
     let (spec, fallbacks) = image_pins::pin(api, spec, None).await?;
+    Box::pin(crate::data::docker_volumes::check_spec(api, &spec)).await?;
     let (spec, write) = (Box::new(spec), write.after_registry(api));
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
     let mut written = write_response::of(&applied, id);

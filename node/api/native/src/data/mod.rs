@@ -7,6 +7,7 @@ mod backup_starts;
 pub(crate) mod backups;
 pub(crate) mod data_risks;
 pub(crate) mod declared_data;
+pub(crate) mod docker_volumes;
 pub(crate) mod existing_folders;
 mod project_volumes;
 pub(crate) mod required_sources;

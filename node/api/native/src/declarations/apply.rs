@@ -24,7 +24,7 @@ use swarm_state::readers::all_read;
 use super::applied::{Records, describe};
 use super::release_rules::decide;
 use super::{plan, sets};
-use crate::data::existing_folders;
+use crate::data::{docker_volumes, existing_folders};
 use crate::errors::ApiError;
 use crate::images::image_pins;
 use crate::networks::new_subnets;
@@ -146,6 +146,7 @@ pub(crate) async fn finish(
         let mut records = existing_folders::Records::default();
         if let Some(op) = op {
             api.backend.judge(&op)?;
+            Box::pin(docker_volumes::check(api, &read.view, &op)).await?;
             records = Box::pin(existing_folders::records(api, &read.view, &op)).await;
             records.ops.push(op);
         }
@@ -195,6 +196,7 @@ async fn make(
             return describe(&view, &complete.records, &steps, view.revision, None);
         };
         let write = &api.checked(write, &op).await?;
+        Box::pin(docker_volumes::check(api, &view, &op)).await?;
         of_folders.extend(Box::pin(existing_folders::record(api, write, &view, &op)).await?);
         match api.try_propose(write, request, op.clone()).await {
             Ok(applied) => {

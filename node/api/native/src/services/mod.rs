@@ -25,7 +25,7 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
 use swarm_runtime as runtime;
 
-use crate::data::existing_folders;
+use crate::data::{docker_volumes, existing_folders};
 use crate::errors::ApiError;
 use crate::images::image_pins;
 use crate::networks::published;
@@ -215,6 +215,7 @@ pub(super) async fn create(api: &Call, spec: ServiceSpec) -> Result<Written, Api
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
     let (view, op) = (api.backend.view(), Op::CreateService { id, spec: Box::new(spec) });
+    Box::pin(docker_volumes::check(api, &view, &op)).await?;
     let of_folders = Box::pin(existing_folders::record(api, &write, &view, &op)).await?;
     let applied = api.propose(&write, op).await?;
     let mut answer = write_response::of(&applied, id);
@@ -252,6 +253,7 @@ pub(super) async fn update(
     let mut spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     if let Some(before) = &before {
         swarm_control::keep_order(&api.backend.view(), &before.spec, &mut spec);
+        Box::pin(docker_volumes::check_spec(api, &spec)).await?;
         let records = Box::pin(existing_folders::of_running(api, before, &spec)).await;
         Box::pin(existing_folders::commit(api, change.write(), records)).await?;
     }
