@@ -72,6 +72,8 @@ impl Cli {
 pub(crate) enum Command {
     Init(Box<commands::init::Init>),
     Join(Box<commands::join::Join>),
+    #[command(subcommand)]
+    Adopt(commands::adopt::Adopt),
     JoinToken(commands::join_token::JoinToken),
     Ca(commands::ca::Ca),
     Autolock(commands::autolock::Autolock),

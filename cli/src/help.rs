@@ -5,7 +5,7 @@ use clap::Command;
 /// The headings and their commands, in the order in which they are shown.
 const GROUPS: [(&str, &str); 8] = [
     ("Every day", "status stack service apply plan exec cp forward top dashboard"),
-    ("Get started", "dev doctor init join join-token"),
+    ("Get started", "dev doctor init join join-token adopt"),
     (
         "Images, data and networks",
         "image registry volume secret config network route balancer address",

@@ -1,4 +1,4 @@
-//! Runs Docker's engine for comparisons, in namespaces of its own: it sees no network and no other engine.
+//! Runs Docker's engine in namespaces of its own: it has no way out, and sees no other engine.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -37,6 +37,20 @@ impl Dockerd {
     /// # Errors
     /// When the files cannot be written, or `unshare` cannot be started.
     pub fn start(home: &Path, bridge: Bridge) -> Result<Option<Self>> {
+        Self::start_with(Command::new("unshare").arg("--net"), home, bridge)
+    }
+
+    /// Like [`Self::start`], on the machine of a [`Site`](super::site::Site) that has this network namespace.
+    ///
+    /// # Errors
+    /// The same as for [`Self::start`].
+    pub fn start_on(network: &str, home: &Path) -> Result<Option<Self>> {
+        let enter = format!("--net=/run/netns/{network}");
+        Self::start_with(Command::new("nsenter").args([&enter, "unshare"]), home, Bridge::Default)
+    }
+
+    /// `command` ends with `unshare` and its options for the network.
+    fn start_with(command: &mut Command, home: &Path, bridge: Bridge) -> Result<Option<Self>> {
         if Command::new("dockerd").arg("--version").output().is_err() {
             return Ok(None);
         }
@@ -53,8 +67,7 @@ impl Dockerd {
             "iptables": false,
         });
         fs::write(home.join("daemon.json"), config.to_string())?;
-        let mut command = Command::new("unshare");
-        command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+        command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
         command.args(["sh", "-c", &format!("{PREPARE} && exec dockerd --config-file daemon.json")]);
         command.current_dir(home).stdin(Stdio::null()).stdout(Stdio::null());
         let unshare = command.stderr(File::create(home.join("log"))?).spawn()?;

@@ -1,9 +1,12 @@
 //! Sends the same requests to Debian's dockerd and to a node, and compares the answers field by field.
 //!
 //! `dockerd/requests.txt` has the requests, and `dockerd/differences.txt` the deliberate differences.
+//! `dockerd/adopt.rs` takes over what that engine runs.
 //! `.ci/run dockerd` installs the outside programs, and runs the tests that need them.
 
+mod adopt;
 mod comparison;
+mod host;
 mod script;
 
 use std::collections::BTreeMap;

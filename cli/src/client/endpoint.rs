@@ -26,13 +26,18 @@ impl Endpoint {
         Self { socket: data_dir.join(SOCKET), spare: Some(spare_socket(data_dir)) }
     }
 
+    /// The socket at `path`.
+    pub(crate) fn of_socket(path: &Path) -> Self {
+        Self { socket: path.to_owned(), spare: None }
+    }
+
     /// Parses `--host`.
     ///
     /// # Errors
     /// When `host` is not `unix://PATH`.
     pub(crate) fn parse(host: &str) -> Result<Self, Failure> {
         match host.strip_prefix("unix://") {
-            Some(path) if path.starts_with('/') => Ok(Self { socket: path.into(), spare: None }),
+            Some(path) if path.starts_with('/') => Ok(Self::of_socket(Path::new(path))),
             None if host.contains(':') && !host.contains('/') => Err(Failure::usage(format!(
                 "host \"{host}\" is not understood: write unix:///PATH/swarm.sock, or use --add-host \
                  for a line in a container's /etc/hosts"

@@ -6,6 +6,7 @@ mod build;
 mod connection;
 mod destination;
 mod endpoint;
+mod engine;
 mod feed;
 mod refusal;
 mod relay;
@@ -16,6 +17,7 @@ mod transfer;
 
 pub(crate) use build::Producer;
 pub(crate) use endpoint::Endpoint;
+pub(crate) use engine::Engine;
 pub(crate) use remote::Remote;
 pub(crate) use session::{Session, lost};
 pub(crate) use stream::Lines;

@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 pub(crate) mod address;
+pub(crate) mod adopt;
 pub(crate) mod alert;
 pub(crate) mod apply;
 pub(crate) mod audit;
@@ -239,6 +240,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Daemon(command) => Box::pin(command.run(&global.data_dir()?)).await,
         Command::Start(command) => Box::pin(command.run(&global.data_dir()?)).await,
         Command::Dev(command) => Box::pin(command.run()).await,
+        Command::Adopt(adopt::Adopt::Docker(command)) => Box::pin(command.run(global)).await,
         Command::JoinToken(command) => command.run(&global.client()?).await,
         Command::Ca(command) => command.run(&global.client()?).await,
         Command::Recover(command) => Box::pin(command.run(global)).await,

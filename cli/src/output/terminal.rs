@@ -6,6 +6,8 @@ use std::io;
 use rustix::termios::{OptionalActions, Termios, isatty, tcgetattr, tcgetwinsize, tcsetattr};
 use swarm_runtime::chunk::Size;
 
+use crate::exit::Failure;
+
 /// A terminal in raw mode.
 #[derive(Debug)]
 pub(crate) struct RawTerminal {
@@ -40,6 +42,18 @@ impl Drop for RawTerminal {
 /// Whether stdin is a terminal.
 pub(crate) fn is_input() -> bool {
     isatty(rustix::stdio::stdin())
+}
+
+/// Asks a question at the terminal, and returns whether the answer is yes.
+///
+/// # Errors
+/// When the terminal cannot be used.
+pub(crate) fn confirm(question: &str) -> Result<bool, Failure> {
+    super::raw(format!("{question} [y/N] ").as_bytes())?;
+    let mut answer = String::new();
+    let read = io::stdin().read_line(&mut answer);
+    read.map_err(|error| Failure::failed(format!("cannot read the answer: {error}")))?;
+    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
 /// The size of the user's terminal, if there is one.

@@ -43,7 +43,7 @@ const POSTGRES_ENTRYPOINT: &str = r#"#!/bin/sh
     exec "$@""#;
 
 /// Writes an archive for `swarm image load` into `scratch`.
-pub(super) fn archive(scratch: &Path) -> Result<PathBuf> {
+pub(crate) fn archive(scratch: &Path) -> Result<PathBuf> {
     let saved = scratch.join("images");
     fs::create_dir(&saved)?;
     let mut manifest = Vec::new();

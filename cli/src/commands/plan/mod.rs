@@ -44,8 +44,8 @@ pub(crate) use show::{judge, text};
 /// this change; that command fails if a spec, node or config has changed in the meantime. `swarm plan` exits with
 /// 1 if something would not run.
 ///
-/// `swarm plan COMMAND` is the same as `swarm COMMAND --dry-run`. The previews of fleets, moves and `rebalance`
-/// have their own output.
+/// `swarm plan COMMAND` is the same as `swarm COMMAND --dry-run`. The previews of fleets, moves, adoptions and
+/// `rebalance` have their own output.
 ///
 /// JSON fields: Revision Finished LastsMs LeftOut Services Steps Warnings Apply.
 #[derive(Debug, Subcommand)]
@@ -63,12 +63,23 @@ pub(crate) enum Plan {
     Fleet(Fleet),
     #[command(subcommand)]
     Volume(Volume),
+    #[command(subcommand)]
+    Adopt(Adopt),
     /// What `swarm apply` would do
     #[command(after_help = "Example:\n  swarm plan apply -f shop.yaml")]
     Apply(Box<Apply>),
     /// What `swarm rebalance` would do
     #[command(after_help = "Example:\n  swarm plan rebalance")]
     Rebalance(Rebalance),
+}
+
+/// Adoptions
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Example:\n  swarm plan adopt docker")]
+pub(crate) enum Adopt {
+    /// What `swarm adopt docker` would do
+    #[command(after_help = "Example:\n  swarm plan adopt docker --skip jellyfin")]
+    Docker(super::adopt::Docker),
 }
 
 /// Changes of fleets
@@ -185,6 +196,10 @@ impl Plan {
         let (changes, show) = match self {
             Self::Fleet(Fleet::Deploy(plan)) => return Box::pin(plan.run(client)).await,
             Self::Volume(Volume::Move(command)) => return Box::pin(command.plan(client)).await,
+            Self::Adopt(Adopt::Docker(mut command)) => {
+                command.dry_run = true;
+                return Box::pin(command.run(global)).await;
+            }
             Self::Apply(mut command) => {
                 command.change.dry_run = true;
                 return Box::pin(command.run(global)).await;

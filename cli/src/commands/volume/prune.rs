@@ -1,14 +1,12 @@
 //! `swarm volume prune`: removes unused volumes with their data.
 
-use std::io::{BufRead as _, IsTerminal as _};
-
 use clap::Args;
 
 use super::ls::{Entry, all};
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::exit::Failure;
-use crate::output::{line, raw};
+use crate::output::{line, terminal};
 
 /// Remove unused volumes with their data
 ///
@@ -60,19 +58,14 @@ impl Prune {
 }
 
 fn confirm(count: usize) -> Result<(), Failure> {
-    let stdin = std::io::stdin();
-    if !stdin.is_terminal() {
+    if !terminal::is_input() {
         return Err(Failure::usage(
             "nothing was removed: add --force to delete these volumes without confirmation",
         ));
     }
     let what = if count == 1 { "this volume" } else { "these volumes" };
-    raw(format!("Delete {what} and all data? [y/N] ").as_bytes())?;
-    let mut answer = String::new();
-    let read = stdin.lock().read_line(&mut answer);
-    read.map_err(|error| Failure::failed(format!("cannot read the answer: {error}")))?;
-    match answer.trim().to_ascii_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::failed("nothing was removed")),
+    match terminal::confirm(&format!("Delete {what} and all data?"))? {
+        true => Ok(()),
+        false => Err(Failure::failed("nothing was removed")),
     }
 }
