@@ -158,9 +158,12 @@ async fn nothing_is_stopped_or_starts_empty_before_an_adoption_can_succeed() -> 
     assert_eq!(host.sh("docker ps -q").await?, running);
     fails(&host.swarm("stack deploy -c FILE shop").run().await?, 4, "is unfinished")?;
 
-    let said = host.swarm(&format!("{ADOPT} --skip brief --skip nowhere")).run().await?;
-    println!("{}", said.stderr);
-    said.ok()?;
+    // A run that is killed while it tries a service leaves this one behind.
+    let trial = "--name adoption-trial --replicas 0 -p published=5432,target=5432,mode=host";
+    host.sh(&format!("docker -H $NODE service create -d --no-resolve-image {trial} nginx:1.27"))
+        .await?;
+    host.swarm(&format!("{ADOPT} --skip brief --skip nowhere")).run().await?.ok()?;
+    assert_eq!(host.sh("docker -H $NODE service ls -q -f name=adoption").await?, "");
     check_shop(&host, 1).await?;
     assert_eq!(host.sh("docker ps --format {{.Names}}").await?, "brief");
     assert_eq!(host.sh("docker -H $NODE ps -q -f name=each | wc -l").await?, "1");

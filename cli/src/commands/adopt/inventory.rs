@@ -14,6 +14,8 @@ use swarm_native::types::VolumeStatus;
 use crate::client::{Client, Engine};
 use crate::exit::Failure;
 
+/// The name of the service that exists for a moment, to try a spec. A killed run may leave it behind.
+pub(super) const TRIAL: &str = "adoption-trial";
 /// The label with the service of a task's container.
 const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
 
@@ -285,8 +287,9 @@ impl Existing {
     /// Asks the node, through both of its APIs.
     pub(super) async fn read(client: &Client, own: &Engine, node: NodeId) -> Result<Self, Failure> {
         let mut all = Self { node, ..Self::default() };
-        for service in own.get::<Vec<Object>>("/services").await? {
-            let ports = service_ports(&service).map(|it| (it, service.name().to_owned()));
+        let services: Vec<Object> = own.get("/services").await?;
+        for service in services.iter().filter(|it| it.name() != TRIAL) {
+            let ports = service_ports(service).map(|it| (it, service.name().to_owned()));
             all.ports.extend(ports);
             all.workloads.insert(service.name().to_owned());
         }

@@ -16,7 +16,7 @@ use swarm_native::types::{
 };
 use swarm_volumes::Adoption;
 
-use super::inventory::{Existing, Image, Object, Volume, items, items_at, text};
+use super::inventory::{Existing, Image, Object, TRIAL, Volume, items, items_at, text};
 use super::journal::{Before, Step};
 use super::plan::Plan;
 use super::replay::{self, is_anonymous, volume_name};
@@ -26,9 +26,6 @@ use crate::client::{self, encode};
 use crate::commands::plan::judge;
 use crate::exit::Failure;
 use crate::output::{note, warning};
-
-/// The name of the service that exists for a moment, to try a spec.
-const TRIAL: &str = "adoption-trial";
 
 /// A volume whose files are being copied.
 #[derive(Debug)]
@@ -204,6 +201,7 @@ impl<'a> Run<'a> {
             .iter()
             .for_each(|it| self.journal.advance(it.name, it.before, Step::Prepared));
         self.journal.save()?;
+        self.end_trial().await?;
         let mut refusals = Vec::new();
         for workload in &plan.workloads {
             let has_started = self.journal.step(workload.name) >= Some(Step::Started);
@@ -245,13 +243,15 @@ impl<'a> Run<'a> {
                 items_at(&mut spec, "/EndpointSpec/Ports")
                     .for_each(|it| it["PublishMode"] = json!("host"));
 
-                let path = format!("/services/{TRIAL}");
-                self.own.delete(&path).await?;
                 let answer = self.own.post("/services/create", &spec).await?;
                 let placed = self.check_placement(before).await;
-                self.own.delete(&path).await.and(placed).map(|()| answer)
+                self.end_trial().await.and(placed).map(|()| answer)
             }
         }
+    }
+
+    async fn end_trial(&self) -> Result<(), Failure> {
+        self.own.delete(&format!("/services/{TRIAL}")).await
     }
 
     /// Asks the scheduler whether the tasks of the trial would find nodes.
