@@ -157,6 +157,10 @@ async fn nothing_is_stopped_or_starts_empty_before_an_adoption_can_succeed() -> 
     fails(&host.swarm(&format!("{ADOPT} --skip brief")).run().await?, 4, "service nowhere:")?;
     assert_eq!(host.sh("docker ps -q").await?, running);
     fails(&host.swarm("stack deploy -c FILE shop").run().await?, 4, "is unfinished")?;
+    let start =
+        "docker -H $NODE run --rm --network none -v shop_data:/data nginx:1.27 true 2>&1 || true";
+    let said = host.sh(start).await?;
+    assert!(said.contains("is unfinished"), "{said}");
 
     // A run that is killed while it tries a service leaves this one behind.
     let trial = "--name adoption-trial --replicas 0 -p published=5432,target=5432,mode=host";

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use swarm_model::id::ObjectId;
 
 use crate::exit::Failure;
@@ -31,9 +32,48 @@ pub(super) enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all_fields = "PascalCase")]
 pub(super) enum Before {
-    Container { runs: bool, restarts_always: bool },
+    Container { runs: bool, revival: Option<Revival> },
     Replicated { replicas: u64 },
     Global { runs: bool },
+}
+
+/// A restart policy with which Docker's daemon starts a container again even after a stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Revival {
+    Always,
+    /// With the maximum number of retries; 0 has no limit.
+    OnFailure(u64),
+}
+
+impl Revival {
+    pub(super) fn of(policy: &Value) -> Option<Self> {
+        match policy["Name"].as_str()? {
+            "always" => Some(Self::Always),
+            "on-failure" => {
+                Some(Self::OnFailure(policy["MaximumRetryCount"].as_u64().unwrap_or(0)))
+            }
+            _ => None,
+        }
+    }
+
+    /// The policy itself, or the one for a container that has to stay stopped.
+    pub(super) fn policy(self, runs: bool) -> Value {
+        match (self, runs) {
+            (Self::Always, true) => json!({ "Name": "always" }),
+            (Self::OnFailure(count), true) => {
+                json!({ "Name": "on-failure", "MaximumRetryCount": count })
+            }
+            (Self::Always, false) => json!({ "Name": "unless-stopped" }),
+            (Self::OnFailure(_), false) => json!({ "Name": "no" }),
+        }
+    }
+
+    fn option(self) -> String {
+        match self {
+            Self::Always => "always".to_owned(),
+            Self::OnFailure(count) => format!("on-failure:{count}"),
+        }
+    }
 }
 
 impl Before {
@@ -47,8 +87,8 @@ impl Before {
     /// The commands that return `name` to this state.
     pub(super) fn commands(self, name: &str) -> Vec<String> {
         let mut commands = Vec::new();
-        if let Self::Container { restarts_always: true, .. } = self {
-            commands.push(format!("docker update --restart always {name}"));
+        if let Self::Container { revival: Some(revival), .. } = self {
+            commands.push(format!("docker update --restart {} {name}", revival.option()));
         }
         commands.extend(self.runs().then(|| match self {
             Self::Container { .. } => format!("docker start {name}"),
@@ -112,7 +152,7 @@ impl Journal {
     }
 
     pub(super) fn save(&self) -> Result<(), Failure> {
-        let text = serde_json::json!(self).to_string();
+        let text = json!(self).to_string();
         swarm_file::write(&self.path, text.as_bytes()).map_err(|error| {
             Failure::failed(format!("cannot write {}: {error}", self.path.display()))
         })

@@ -133,7 +133,7 @@ impl Docker {
         if self.dry_run || table.is_none() {
             return Ok(false);
         }
-        if self.force || plan.is_resumed {
+        if self.force {
             return Ok(true);
         }
         if !terminal::is_input() {

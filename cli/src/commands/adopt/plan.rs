@@ -10,7 +10,7 @@ use swarm_volumes::{Volumes, has_changed};
 
 use super::inventory::{Container, Existing, Image, Inventory, Object, Volume, items, text};
 use super::journal::{Before, Journal, Step};
-use super::replay::{is_anonymous, volume_name};
+use super::replay::{SOCKETS, is_anonymous, volume_name};
 use super::workload::{Source, Workload};
 use crate::exit::Failure;
 use crate::output::table;
@@ -63,6 +63,7 @@ impl<'a> Planner<'a, '_> {
                 plan.warnings.push(format!("{title}: {size} outside of its volumes stay behind"));
             }
         }
+        plan.warnings.extend(plan.workloads.iter().flat_map(consequences).collect::<Vec<_>>());
         for workload in left.iter().filter(|it| it.before.runs()) {
             for network in workload.networks.iter().filter(|it| plan.networks.contains(it)) {
                 let (title, name) = (workload.title(), text(&network["Name"]));
@@ -95,10 +96,14 @@ impl<'a> Planner<'a, '_> {
         }
 
         let entries = &mut self.journal.workloads;
-        // If Docker runs an adopted workload again, the user has gone back.
+        // If Docker runs an adopted workload again, or the node lacks it, the user has gone back.
         let runs = |name: &str| all.iter().any(|it| it.name == name && it.before.runs());
-        entries.retain(|name, progress| progress.step != Step::Done || !runs(name));
-        let mut recorded = all.iter().filter_map(|it| entries.get(it.name));
+        entries.retain(|name, progress| {
+            progress.step != Step::Done || !runs(name) && self.here.workloads.contains(name)
+        });
+        let is_skipped = |it: &Workload<'_>| self.skipped.iter().any(|name| is_named(it, name));
+        let mut recorded =
+            all.iter().filter(|it| !is_skipped(it)).filter_map(|it| entries.get(it.name));
         plan.is_resumed = recorded.any(|it| it.is_switching());
         for mut workload in all {
             let progress = entries.get(workload.name).copied();
@@ -106,8 +111,15 @@ impl<'a> Planner<'a, '_> {
             if progress.is_some_and(|it| it.step == Step::Done) {
                 continue;
             }
-            if self.skipped.iter().any(|name| is_named(&workload, name)) {
-                if let Some(progress) = interrupted {
+            if is_skipped(&workload) {
+                if interrupted.is_some_and(|it| it.step == Step::Started)
+                    && self.here.workloads.contains(workload.name)
+                {
+                    plan.obstacles.push(format!(
+                        "{}: it may run here: remove it here before you skip it",
+                        workload.title()
+                    ));
+                } else if let Some(progress) = interrupted {
                     entries.remove(workload.name);
                     let commands = progress.before.commands(workload.name).join("; ");
                     let title = workload.title();
@@ -291,8 +303,14 @@ impl<'a> Planner<'a, '_> {
         let is_shared = |name: &&str| {
             docker.volumes.iter().any(|it| it.name == **name && !it.options.is_empty())
         };
-        if is_elsewhere && !(workload.folders.is_empty() && workload.volumes.iter().all(is_shared))
-        {
+        // Without a task here, the volumes of its image are unknown.
+        let own = Vec::from_iter(docker.containers_of(service));
+        let may_be_anonymous =
+            own.is_empty() || own.iter().flat_map(|it| &it.mounts).any(|it| is_anonymous(&it.name));
+        let is_stateless = workload.folders.is_empty() && workload.volumes.iter().all(is_shared);
+        if is_elsewhere && is_stateless && may_be_anonymous {
+            found.push("Docker would delete any anonymous volumes of its tasks on other nodes: scale it to 0 first".to_owned());
+        } else if is_elsewhere && !is_stateless {
             found.push("it has data on other nodes of Docker's swarm".to_owned());
         }
         for name in workload.volumes.iter().filter(|it| it.contains("{{")) {
@@ -322,6 +340,27 @@ impl<'a> Planner<'a, '_> {
         }
         found
     }
+}
+
+/// What the user has to know before `workload` is taken.
+fn consequences(workload: &Workload<'_>) -> impl Iterator<Item = String> + use<> {
+    let (has_tasks, mut sources) = match workload.source {
+        Source::Container(container) => {
+            (false, Vec::from_iter(container.mounts.iter().map(|it| it.source.as_str())))
+        }
+        Source::Service(service) => (
+            workload.before.runs(),
+            items(service.setting("Mounts")).map(|it| text(&it["Source"])).collect(),
+        ),
+    };
+    sources.retain(|it| SOCKETS.contains(it));
+    let all = [
+        has_tasks.then_some("Docker deletes what its tasks have written outside of their mounts"),
+        (!sources.is_empty())
+            .then_some("it gets the node's socket, and with it control of the cluster"),
+    ];
+    let title = workload.title();
+    all.into_iter().flatten().map(move |text| format!("{title}: {text}"))
 }
 
 fn of_container(container: &Container) -> Vec<String> {

@@ -8,7 +8,7 @@ use swarm_model::volume::VolumeSpec;
 use tempfile::TempDir;
 
 use super::super::inventory::OwnVolume;
-use super::super::journal::Copied;
+use super::super::journal::{Copied, Revival};
 use super::*;
 
 const ID: ObjectId = ObjectId::from_raw(1);
@@ -129,9 +129,42 @@ fn a_service_needs_its_secrets_and_all_of_its_data() {
 }
 
 #[test]
+fn a_task_on_another_node_may_have_an_anonymous_volume() {
+    let mut host = Host::new();
+    let service =
+        json!({"ID": "s", "Spec": {"Name": "api", "Mode": {"Replicated": {"Replicas": 1}}}});
+    host.docker.services.push(from_value(service).unwrap());
+    host.docker.tasks.push(from_value(json!({"ServiceID": "s", "NodeID": "other"})).unwrap());
+    host.check(&[], "anonymous volumes");
+}
+
+#[test]
+fn a_container_that_restarts_on_failure_stays_stopped_until_the_way_back() {
+    let mut host = Host::new();
+    host.docker.containers[0].host_config["RestartPolicy"] =
+        json!({"Name": "on-failure", "MaximumRetryCount": 3});
+    let before = host.plan(&[]).workloads[0].before;
+    assert_eq!(
+        before.commands("db"),
+        ["docker update --restart on-failure:3 db", "docker start db"]
+    );
+    assert_eq!(Revival::OnFailure(3).policy(false)["Name"], "no");
+}
+
+#[test]
+fn a_container_that_may_run_here_is_not_handed_back_by_a_skip() {
+    let mut host = Host::new();
+    host.journal.advance("db", Before::Container { runs: true, revival: None }, Step::Started);
+    host.here.workloads.insert("db".to_owned());
+    host.check(&["db"], "may run here");
+    host.here.workloads.clear();
+    assert!(!host.plan(&["db"]).is_resumed);
+}
+
+#[test]
 fn a_resumed_adoption_starts_what_it_has_stopped_and_keeps_a_complete_copy() {
     let mut host = Host::new();
-    let before = Before::Container { runs: true, restarts_always: true };
+    let before = Before::Container { runs: true, revival: Some(Revival::Always) };
     host.journal.advance("db", before, Step::Started);
     host.docker.containers[0].state.running = false;
     host.fill_own_volume();

@@ -275,15 +275,17 @@ impl<'a> Run<'a> {
     }
 
     /// Removes the containers that were only prepared.
-    pub(super) async fn discard_containers(&self, plan: &Plan<'_>) -> Result<(), Failure> {
+    pub(super) async fn discard_containers(&mut self, plan: &Plan<'_>) -> Result<(), Failure> {
         for workload in &plan.workloads {
             if matches!(workload.source, Source::Container(_))
                 && self.journal.step(workload.name) == Some(Step::Prepared)
             {
                 self.own.delete(&format!("/containers/{}", workload.name)).await?;
+                // A later container of that name is the user's own.
+                self.journal.workloads.remove(workload.name);
             }
         }
-        Ok(())
+        self.journal.save()
     }
 }
 

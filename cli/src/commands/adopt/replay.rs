@@ -8,7 +8,7 @@ use super::inventory::{Container, Inventory, Object, items, items_at, text};
 use super::journal::{Before, HOLD};
 
 /// The paths at which containers mount Docker's socket.
-const SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
+pub(super) const SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 /// The label in which Compose notes the id of a container's image, to notice a new one.
 const COMPOSE_IMAGE: &str = "com.docker.compose.image";
 
@@ -73,8 +73,8 @@ impl Replay<'_> {
         }
         remove(&mut request, &["ArgsEscaped", "OnBuild", "Shell"]);
 
-        if let Before::Container { restarts_always: true, .. } = before {
-            host["RestartPolicy"]["Name"] = json!("always");
+        if let Before::Container { revival: Some(revival), .. } = before {
+            host["RestartPolicy"] = revival.policy(true);
         }
         // Docker fills these in for every container.
         remove(&mut host, &["MaskedPaths", "ReadonlyPaths", "Runtime", "CgroupnsMode"]);
@@ -172,6 +172,21 @@ impl Replay<'_> {
         }
         if let Some(placement) = template.get_mut("Placement") {
             remove(placement, &["Platforms"]);
+        }
+
+        // Its tasks have shared a volume of this machine, and would find an empty one elsewhere.
+        let is_local = |mount: &Value| {
+            self.docker
+                .volumes
+                .iter()
+                .any(|it| mount["Source"] == *it.name && it.options.is_empty())
+        };
+        if items(service.setting("Mounts")).any(is_local)
+            && !matches!(before, Before::Replicated { replicas: 0 | 1 })
+        {
+            let mut rules = Vec::from_iter(items(&template["Placement"]["Constraints"]).cloned());
+            rules.push(json!(format!("node.id=={}", self.node)));
+            template["Placement"]["Constraints"] = json!(rules);
         }
 
         let container = &mut template["ContainerSpec"];

@@ -115,10 +115,8 @@ impl Run<'_> {
         let before = workload.before;
         match workload.source {
             Source::Container(Container { id, .. }) => {
-                // Docker's daemon starts a container with the policy `always` even after a stop.
-                if let Before::Container { restarts_always: true, .. } = before {
-                    let name = if runs { "always" } else { "unless-stopped" };
-                    let policy = json!({ "RestartPolicy": { "Name": name } });
+                if let Before::Container { revival: Some(revival), .. } = before {
+                    let policy = json!({ "RestartPolicy": revival.policy(runs) });
                     self.docker.post(&format!("/containers/{id}/update"), &policy).await?;
                 }
                 let verb = if runs && before.runs() { "start" } else { "stop" };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::inventory::{Container, Inventory, Object, items, network_targets, service_ports, text};
-use super::journal::{Before, HOLD, Progress};
+use super::journal::{Before, HOLD, Progress, Revival};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Source<'a> {
@@ -40,7 +40,7 @@ impl<'a> Workload<'a> {
 
     fn of_container(docker: &'a Inventory, container: &'a Container) -> Self {
         let host = &container.host_config;
-        let restarts_always = host["RestartPolicy"]["Name"] == "always";
+        let revival = Revival::of(&host["RestartPolicy"]);
         let networks = container.network_settings.networks.keys();
         let folders = container.mounts.iter().filter(|it| it.name.is_empty() && it.is_writable);
         let mut ports = Vec::new();
@@ -52,7 +52,7 @@ impl<'a> Workload<'a> {
             source: Source::Container(container),
             name: container.name(),
             group: text(&container.config["Labels"]["com.docker.compose.project"]),
-            before: Before::Container { runs: container.state.running, restarts_always },
+            before: Before::Container { runs: container.state.running, revival },
             image: Some(&container.image),
             volumes: container.volumes().collect(),
             networks: networks.filter_map(|name| docker.network(name)).collect(),
@@ -113,9 +113,9 @@ impl<'a> Workload<'a> {
     pub(super) fn recall(&mut self, progress: Progress) {
         match (&mut self.before, progress.before) {
             (
-                Before::Container { runs, restarts_always },
-                Before::Container { runs: ran, restarts_always: restarted },
-            ) => (*runs, *restarts_always) = (*runs || ran, *restarts_always || restarted),
+                Before::Container { runs, revival },
+                Before::Container { runs: ran, revival: recorded },
+            ) => (*runs, *revival) = (*runs || ran, revival.or(recorded)),
             (now, recorded) if !now.runs() => *now = recorded,
             (_runs_again, _) => {}
         }

@@ -50,6 +50,17 @@ impl<'a> Namesakes<'a> {
     pub fn add(&mut self, view: &View, spec: &'a ServiceSpec) {
         let starts = spec.task_template.standalone().is_none()
             && !matches!(spec.mode, ServiceMode::Replicated { replicas: 0 });
+        self.add_mounts(view, spec, starts);
+    }
+
+    /// Those of a standalone container that starts.
+    pub fn of_start(view: &View, spec: &'a ServiceSpec) -> Self {
+        let mut found = Self::default();
+        found.add_mounts(view, spec, true);
+        Self { new: BTreeSet::new(), ..found }
+    }
+
+    fn add_mounts(&mut self, view: &View, spec: &'a ServiceSpec, starts: bool) {
         let mounts = spec.task_template.runtime.program().volumes();
         for mount in mounts.filter(|it| !it.name.is_empty() && spec.namespace.is_default()) {
             let name = mount.name.as_str();
@@ -80,7 +91,7 @@ impl<'a> Namesakes<'a> {
             Some((name, place)) => Err(format!(
                 "volume {name} would start empty, but Docker's volume of that name has data {place}; nothing \
                  was changed: take them over with `swarm adopt docker`, or start empty after \
-                 `swarm volume create {name}`"
+                 `swarm volume create {name}` or `docker volume rm {name}`"
             )),
             None => Ok(()),
         }

@@ -283,6 +283,8 @@ impl Target {
         write: &Write,
         stop: Stop,
     ) -> Result<Option<String>, ApiError> {
+        Box::pin(crate::data::docker_volumes::check_start(&self.api, &self.found.service.spec))
+            .await?;
         let run = self.view.newest_run(self.found.service.id).map_or(1, |run| run.number + 1);
         let mut events = Box::pin(self.propose_run(write, stop)).await?;
         let mut hindered_since: Option<Instant> = None;

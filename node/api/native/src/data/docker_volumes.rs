@@ -32,6 +32,12 @@ pub(crate) async fn check_spec(api: &Api, spec: &ServiceSpec) -> Result<(), ApiE
     judge(api, &volumes).await
 }
 
+/// Like [`check`], for the start of a standalone container.
+pub(crate) async fn check_start(api: &Api, spec: &ServiceSpec) -> Result<(), ApiError> {
+    let volumes = Namesakes::of_start(&api.backend.view(), spec);
+    judge(api, &volumes).await
+}
+
 /// Like [`check`], for a volume that Docker Compose creates for its containers.
 pub(crate) async fn check_name(api: &Api, name: &str) -> Result<(), ApiError> {
     let is_new = |name: &Name| api.backend.view().object_named(Kind::Volume, name).is_none();
