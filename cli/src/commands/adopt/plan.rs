@@ -309,7 +309,11 @@ impl<'a> Planner<'a, '_> {
             own.is_empty() || own.iter().flat_map(|it| &it.mounts).any(|it| is_anonymous(&it.name));
         let is_stateless = workload.folders.is_empty() && workload.volumes.iter().all(is_shared);
         if is_elsewhere && is_stateless && may_be_anonymous {
-            found.push("Docker would delete any anonymous volumes of its tasks on other nodes: scale it to 0 first".to_owned());
+            found.push(
+                "Docker would delete any anonymous volumes of its tasks on other nodes: \
+                 scale it to 0 first"
+                    .to_owned(),
+            );
         } else if is_elsewhere && !is_stateless {
             found.push("it has data on other nodes of Docker's swarm".to_owned());
         }
