@@ -158,7 +158,7 @@ async fn nothing_is_stopped_or_starts_empty_before_an_adoption_can_succeed() -> 
     assert_eq!(host.sh("docker ps -q").await?, running);
     fails(&host.swarm("stack deploy -c FILE shop").run().await?, 4, "is unfinished")?;
     let start =
-        "docker -H $NODE run --rm --network none -v shop_data:/data nginx:1.27 true 2>&1 || true";
+        "docker -H $NODE run --rm --network none -v shop_pg:/data nginx:1.27 true 2>&1 || true";
     let said = host.sh(start).await?;
     assert!(said.contains("is unfinished"), "{said}");
 
