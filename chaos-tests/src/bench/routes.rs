@@ -26,7 +26,7 @@ const PEERS: [(&str, u16, &str, f64); 3] = [
     (
         "traefik",
         8442,
-        "--entrypoints.web.address=:8442 --providers.file.filename=traefik.yaml",
+        "--entrypoints.web.address=:8442 --providers.file.filename=dynamic.yaml",
         1.0,
     ),
     ("caddy", 8443, "run --config Caddyfile", 1.0),
@@ -112,7 +112,7 @@ async fn start_servers(shop: &Storefront) -> Result<Child> {
     for (name, text) in [
         ("page.conf", &*page),
         ("proxy.conf", &proxy),
-        ("traefik.yaml", TRAEFIK),
+        ("dynamic.yaml", TRAEFIK),
         ("Caddyfile", CADDY),
     ] {
         fs::write(dir.join(name), text)?;
