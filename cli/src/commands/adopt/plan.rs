@@ -311,7 +311,7 @@ impl<'a> Planner<'a, '_> {
         if is_elsewhere && is_stateless && may_be_anonymous {
             found.push(
                 "Docker would delete any anonymous volumes of its tasks on other nodes: \
-                 scale it to 0 first"
+                 save their files, then scale it to 0"
                     .to_owned(),
             );
         } else if is_elsewhere && !is_stateless {
