@@ -14,13 +14,17 @@ use swarm_model::id::ObjectId;
 use crate::error::Error;
 use crate::snapshot::{create, rename, sync_disk};
 use crate::store::{DATA, Volumes};
-use crate::tree::{self, Hasher, Pass, Reader, Writer};
+use crate::tree::{self, Pass, Reader, Writer};
+
+/// The file beside a copy that says what it has.
+const NOTES: &str = "notes";
 
 /// The copy of a foreign directory that is to become the files of a volume.
 pub struct Adoption<'a> {
     volumes: &'a Volumes,
     id: ObjectId,
     reader: Reader,
+    key: [u8; 32],
 }
 
 impl std::fmt::Debug for Adoption<'_> {
@@ -74,14 +78,15 @@ impl Volumes {
         })
     }
 
-    /// Begins to copy `from` for the volume `id`. The first pass replaces what an earlier attempt has left.
+    /// Begins to copy `from` for the volume `id`, or continues an earlier attempt.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn adopt(&self, id: ObjectId, from: &Path) -> Result<Adoption<'_>, Error> {
-        create(&self.adopted_files(id))?;
-        let reader = Reader::new(from.to_owned(), Vec::new(), Hasher::random());
-        Ok(Adoption { volumes: self, id, reader })
+        let copy = self.adopted_files(id);
+        create(&copy)?;
+        let (reader, key) = tree::resume(from, &copy, &copy.with_file_name(NOTES))?;
+        Ok(Adoption { volumes: self, id, reader, key })
     }
 }
 
@@ -93,7 +98,9 @@ impl Adoption<'_> {
     pub fn pass(&mut self, pass: Pass) -> Result<(), Error> {
         let copy = self.volumes.adopted_files(self.id);
         self.reader.pass(pass, &mut Writer::new(&copy, self.volumes.reserve_for(None))?)?;
-        sync_disk(&copy)
+        sync_disk(&copy)?;
+        tree::note(&self.reader, &self.key, &copy, &copy.with_file_name(NOTES));
+        Ok(())
     }
 
     /// Puts the copy in the place of the volume's empty directory, in one step.
@@ -122,6 +129,7 @@ pub fn has_changed(root: &Path, time: Duration) -> Result<bool, Error> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::os::unix::fs::MetadataExt as _;
 
     use super::*;
 
@@ -158,6 +166,36 @@ mod tests {
         assert!(!volumes.is_being_adopted(ID));
         assert!(!has_changed(from.path(), stop).unwrap());
         assert!(has_changed(from.path(), stop - Duration::from_secs(3600)).unwrap());
+    }
+
+    #[test]
+    fn a_later_attempt_keeps_the_copied_files_and_mends_what_an_interruption_has_left() {
+        for has_notes in [true, false] {
+            let (home, from) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            let volumes = Volumes::new(home.path());
+            let copy = |name: &str| volumes.adopted_files(ID).join(name);
+            for name in ["same", "torn", "missing", "changed"] {
+                fs::write(from.path().join(name), name).unwrap();
+            }
+            volumes.adopt(ID, from.path()).unwrap().pass(Pass::Live).unwrap();
+            let before = File::open(copy("same")).unwrap();
+
+            fs::write(copy("torn"), "half a write").unwrap();
+            fs::remove_file(copy("missing")).unwrap();
+            fs::write(from.path().join("changed"), "CHANGED").unwrap();
+            if !has_notes {
+                fs::remove_file(volumes.adopted_files(ID).with_file_name(NOTES)).unwrap();
+            }
+            volumes.adopt(ID, from.path()).unwrap().pass(Pass::Live).unwrap();
+
+            assert_eq!(before.metadata().unwrap().nlink(), 1, "the file was copied again");
+            for name in names(from.path()) {
+                assert_eq!(
+                    fs::read(copy(&name)).unwrap(),
+                    fs::read(from.path().join(name)).unwrap()
+                );
+            }
+        }
     }
 
     #[test]

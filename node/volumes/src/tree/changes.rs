@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use rustix::fs::{Mode, OFlags, fstatfs, syncfs};
+use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
@@ -39,11 +40,11 @@ pub(super) fn ctime(about: &Metadata) -> Duration {
 }
 
 /// The inode, ctime and size of a file, at a time when every later change would alter them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp(u64, Duration, u64);
 
 impl Stamp {
-    fn of(about: &Metadata) -> Self {
+    pub(super) fn of(about: &Metadata) -> Self {
         Self(about.ino(), ctime(about), about.len())
     }
 

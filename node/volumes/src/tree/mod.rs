@@ -6,10 +6,12 @@
 mod changes;
 mod edit;
 mod reader;
+mod resumption;
 mod writer;
 
 pub use changes::{Changes, Pass, Stamp, now};
 pub use edit::Hasher;
 pub(crate) use edit::{Edit, PIECE_MAX, Piece, Sink};
 pub(crate) use reader::{PATH_COST, PATHS_MAX, Reader, last_change, size};
+pub(crate) use resumption::{note, resume};
 pub(crate) use writer::Writer;

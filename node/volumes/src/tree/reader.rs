@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use rustix::fs::CWD;
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 use swarm_file::shown::plain;
 use swarm_file::tree::{Attributes, Entry, HardLinks, Step, Walk, extent, open_directory};
 
@@ -24,9 +25,9 @@ pub(crate) const PATHS_MAX: usize = 256 << 20;
 pub(crate) const PATH_COST: usize = 128;
 
 /// What the copy has of one file. Of several hard links, only the first is known.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Known {
-    stamp: Option<Stamp>,
+    pub(super) stamp: Option<Stamp>,
     pub(crate) pieces: Vec<Piece>,
 }
 
