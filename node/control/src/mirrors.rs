@@ -81,14 +81,28 @@ impl Copies<'_> {
         (volume_users::services(view, self.volume).all(|it| allows(it, node)), with.count())
     }
 
+    /// The secondaries of the data set's first volume. Its other volumes need one of them to fail over with it.
+    fn shared_nodes(&self) -> Vec<NodeId> {
+        let Self { view, volume, set, .. } = *self;
+        let earlier = data_set::volumes(view, volume).into_iter().filter(|it| *it < volume);
+        let sets = earlier.filter_map(|id| Some((id, view.copy_set(id)?)));
+        let first = sets.filter(|(_, it)| it.primary() == set.primary()).min_by_key(|(id, _)| *id);
+        let nodes = first.into_iter().flat_map(|(_, it)| it.secondaries());
+        nodes.filter(|it| self.mirror.spec.is_on() && is_up(view, *it)).collect()
+    }
+
     fn removal(&self) -> Option<NodeId> {
         let Self { view, set, .. } = self;
         let is_banned = |id: &NodeId| view.nodes.get(id).is_none_or(|it| !self.is_fit(it));
-        let good = set.holders.keys().filter(|it| set.is_current(**it) && self.counts(**it));
-        let has_enough = good.count() >= self.wanted() && !is_in_transfer(view, self.volume);
+        let is_good = |id: &NodeId| set.is_current(*id) && self.counts(*id);
+        let mut shared = self.shared_nodes();
+        shared.retain(|it| set.holders.contains_key(it));
+        let has_enough = set.holders.keys().filter(|it| is_good(it)).count() >= self.wanted()
+            && (shared.is_empty() || shared.iter().any(is_good))
+            && !is_in_transfer(view, self.volume);
         let worth = |id: &NodeId| {
             let node = view.nodes.get(id).map(|it| (it.takes_tasks(), self.merit(it)));
-            (self.counts(*id) && set.is_current(*id), node)
+            (is_good(id), shared.contains(id), node)
         };
         let surplus = || set.secondaries().min_by_key(worth);
         let has_surplus = has_enough && set.holders.len() > self.wanted();
@@ -105,8 +119,12 @@ impl Copies<'_> {
         }
 
         let counted = set.holders.keys().filter(|it| self.counts(**it)).count();
-        if counted >= self.wanted() || set.holders.len() >= self.wanted() + EXTRA_MAX {
+        if set.holders.len() >= self.wanted() + EXTRA_MAX {
             return None;
+        } else if counted >= self.wanted() {
+            let shared = self.shared_nodes();
+            let is_apart = !shared.iter().any(|it| set.holders.contains_key(it));
+            return shared.into_iter().find(|it| is_apart && is_free(it) && self.counts(*it));
         }
         let load = |id: NodeId| {
             let sets = view.mirrors.values().filter_map(|it| it.set.as_ref());
