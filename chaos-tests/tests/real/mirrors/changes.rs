@@ -74,6 +74,8 @@ async fn a_drain_and_a_move_change_the_primary() -> Result<()> {
     let site = Site::with_writer(3, CREATE).await?;
     let first = site.mirrored("data", 2).await?;
     site.run("swarm exec db sh -c 'echo unsynced >/data/note'").await?;
+    let plan = site.run(&format!("swarm plan node update --availability drain box{first}")).await?;
+    assert!(plan.contains("move") && !plan.contains("wait"), "{plan}");
     site.run(&format!("swarm node drain box{first} 2>&1 | tee said; ! grep move-volumes said"))
         .await?;
     site.verify().await?;

@@ -6,6 +6,7 @@
 //! only programs that exit are the tasks of a job run that the change starts: these tasks succeed immediately.
 //! Active tasks of other runs keep running, and schedules never fire.
 
+mod mirrors;
 mod steps;
 mod trace;
 
@@ -113,6 +114,11 @@ impl<W: World> Run<'_, W> {
                 return false;
             }
             self.trace.rounds += 1;
+            if let Some(op) = mirrors::next(self.world.view(), &self.trace.nodes, self.now, ids)
+                && self.apply(op).is_ok()
+            {
+                continue;
+            }
             let planned = self.round(ids);
             if self.agents() || planned || !self.scope.is_empty() {
                 continue;
