@@ -46,7 +46,10 @@ fn claims_bind_volumes_and_keep_their_data() -> Result<()> {
         node.web_image()?;
         let fixed = |name| claim(name, "storageClassName: ''");
         node.apply(&(fixed("files") + &user("files", 1)), "needs a free PersistentVolume")?;
-        node.says_all("kubectl get pvc,sc", &["files +Pending", r"local-path \(default\)"])?;
+        node.says_all(
+            "kubectl get pvc,sc",
+            &["files +Pending", r"local-path \(default\)", "mirrored +swarm/mirror"],
+        )?;
         node.deploy(
             &[volume(node, "large", 9), volume(node, "medium", 3), volume(node, "tiny", 1)]
                 .concat(),

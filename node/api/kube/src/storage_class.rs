@@ -60,6 +60,14 @@ pub(crate) fn copies(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<u8> 
     (class.get("provisioner").str() == MIRROR).then_some(copies)
 }
 
+/// Warns about the parameters of a class that have no effect.
+pub(crate) fn check_parameters(class: &Cursor<'_>) {
+    let (at, is_mirror) = (class.get("parameters"), class.get("provisioner").str() == MIRROR);
+    if at.map().keys().any(|it| !(is_mirror && it == "copies")) {
+        at.warn("each volume is a directory of a node, or has the `copies` of swarm/mirror");
+    }
+}
+
 /// The copies of a volume for `count` claims like `claim`. A stored claim keeps those that its volume `name` has,
 /// whatever has become of its class.
 pub(crate) fn mirror(

@@ -313,6 +313,7 @@ fn natives<'a>(world: &ObjectIndex<'_>, keys: &'a BTreeSet<Key>) -> Made<'a> {
             "Secret" => natives = data::secrets(world.view, &root),
             "PersistentVolumeClaim" => natives = claim::volume(world, &root),
             "PersistentVolume" => claim::check_volume(world, &root),
+            "StorageClass" => crate::storage_class::check_parameters(&root),
             "ConfigMap" => drop(data::bytes(&root)),
             scaling::AUTOSCALER | scaling::BUDGET => scaling::check(world, &root),
             kind if WORKLOADS.contains(&kind) => natives = workload::service(world, &root),

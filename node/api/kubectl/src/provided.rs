@@ -21,6 +21,8 @@ pub(crate) const MEMBERS: [(&str, &str); 2] =
     [("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt")];
 const STORAGE_CLASS: &str = r#"{"apiVersion": "storage.k8s.io/v1", "provisioner": "rancher.io/local-path",
     "volumeBindingMode": "WaitForFirstConsumer"}"#;
+const MIRRORED_CLASS: &str = r#"{"apiVersion": "storage.k8s.io/v1", "provisioner": "swarm/mirror",
+    "allowVolumeExpansion": true, "volumeBindingMode": "WaitForFirstConsumer"}"#;
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
 /// Whether a client has used the API.
@@ -60,6 +62,11 @@ pub(crate) async fn prepare(daemon: &Node, target: &Target) {
             &ResourceKey::new("StorageClass", "", "local-path"),
             class,
         ));
+    }
+    // Clusters of earlier versions have the other objects already.
+    if (is_first || is_active(&view) && kind == "StorageClass") && view.all_run("0.13.0") {
+        let key = ResourceKey::new("StorageClass", "", "mirrored");
+        edits.extend(put(daemon, &view, &key, MIRRORED_CLASS.parse().unwrap_or_default()));
     }
     // A read must not wait for a quorum that is missing.
     if edits.is_empty() || daemon.read().await.is_stale() {

@@ -324,3 +324,14 @@ fn the_class_mirrored_gives_a_claim_copies_of_its_size() {
         assert_eq!(mirror.map(|it| (it.copies, it.size.0)), Some((2, bytes)));
     }
 }
+
+#[test]
+fn only_the_mirror_takes_a_parameter() {
+    for (provisioner, count) in [("swarm/mirror", 0), ("example.com/nas", 1)] {
+        let text = format!(
+            "{{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {{name: three}}, \
+             provisioner: {provisioner}, parameters: {{copies: '3'}}}}"
+        );
+        assert_eq!(apply(&mut State::default(), &text).warnings.len(), count, "{provisioner}");
+    }
+}
