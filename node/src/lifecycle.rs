@@ -121,13 +121,15 @@ pub(crate) async fn clean_up(dir: &Path, disposal: Disposal) -> Result<Ended, Da
     if let Err(error) = directory_lock::begin_erasing(&dir) {
         tracing::warn!(%error, "cannot record that the node is being erased");
     }
+    let mirrors = dir.clone();
+    Blocking::Threads.run(move || crate::data::mirrors::begin_shutdown(&mirrors)).await;
     end_tasks(&dir).await;
     // A killed daemon leaves its build containers behind.
     for builds in swarm_distribution::build_dirs(&dir) {
         end_tasks(&builds).await;
     }
     let (mirrors, routes, networks) = (dir.clone(), dir.clone(), dir.clone());
-    Blocking::Threads.run(move || crate::data::mirrors::end(&mirrors)).await;
+    Blocking::Threads.run(move || crate::data::mirrors::finish_shutdown(&mirrors)).await;
     swarm_agent::data::volume_mounts::clean_up(&dir).await;
     Blocking::Threads.run(move || crate::ingress::end(&routes)).await;
     Blocking::Threads.run(move || network::clean_up(&networks)).await;

@@ -30,6 +30,15 @@ const SILENT_FOR: Duration = Duration::from_secs(2);
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 /// The word that confirms the recovery.
 const WORD: &str = "recover";
+/// The texts before and after a list of volumes.
+const LOST_VOLUMES: [&str; 2] = [
+    "The data of these volumes stays on the excluded managers:",
+    "The tasks that used this data wait for `swarm volume import --replace` or `swarm service accept-loss`.",
+];
+const CHOSEN_COPIES: [&str; 2] = [
+    "These mirrored volumes continue with the copy on the named node:",
+    "That gives up all writes that the excluded managers have accepted without this copy.",
+];
 
 /// Recover the cluster after the permanent loss of most managers
 ///
@@ -289,7 +298,8 @@ pub(crate) fn text(report: &RecoveryReport) -> String {
     let all = [rows(&report.kept, "stays"), rows(&report.lost, "excluded permanently")].concat();
     text.push('\n');
     text.push_str(&table::render(&["ID", "HOSTNAME", "ROLE", "ADDRESS", "FATE"], &all));
-    text.push_str(&lost_volumes(&report.lost));
+    text.push_str(&paragraph(&report.lost, |it| &it.volumes, LOST_VOLUMES));
+    text.push_str(&paragraph(&report.kept, |it| &it.copies, CHOSEN_COPIES));
     text.push_str(
         "\n\nChanges since this node last heard from a leader are lost if only the excluded managers\n\
          have stored them. Make sure that these managers are off or disconnected: a manager that\n\
@@ -298,19 +308,19 @@ pub(crate) fn text(report: &RecoveryReport) -> String {
     text
 }
 
-/// A paragraph that names the volumes on the excluded managers; empty if they have none.
-fn lost_volumes(lost: &[RecoveryMember]) -> String {
-    let holders = lost.iter().filter(|member| !member.volumes.is_empty());
+/// A paragraph that names the `volumes` of each member; empty if they have none.
+fn paragraph(
+    members: &[RecoveryMember],
+    volumes: fn(&RecoveryMember) -> &[String],
+    [before, after]: [&str; 2],
+) -> String {
+    let holders = members.iter().filter(|member| !volumes(member).is_empty());
     let lines: Vec<_> =
-        holders.map(|it| format!("  {}: {}", it.hostname, it.volumes.join(", "))).collect();
+        holders.map(|it| format!("  {}: {}", it.hostname, volumes(it).join(", "))).collect();
     if lines.is_empty() {
         return String::new();
     }
-    format!(
-        "\n\nThe data of these volumes stays on the excluded managers:\n{}\n\
-         The tasks that used this data wait for `swarm volume import --replace` or `swarm service accept-loss`.",
-        lines.join("\n")
-    )
+    format!("\n\n{before}\n{}\n{after}", lines.join("\n"))
 }
 
 fn count_records(number: u64) -> String {
@@ -336,6 +346,7 @@ mod tests {
             addr: format!("10.0.0.{id}:2377"),
             voter: true,
             volumes: Vec::new(),
+            copies: Vec::new(),
         }
     }
 
@@ -389,6 +400,6 @@ mod tests {
 
     #[test]
     fn managers_without_volumes_cause_no_warning() {
-        assert_eq!(lost_volumes(&[member(2, "beta")]), "");
+        assert_eq!(paragraph(&[member(2, "beta")], |it| &it.volumes, LOST_VOLUMES), "");
     }
 }

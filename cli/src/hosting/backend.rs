@@ -308,7 +308,11 @@ pub(crate) async fn stop_for_now(data_dir: &Path) -> Result<(), Failure> {
 /// Stops the tasks first and the data plane last, because tasks may need their networks while they stop.
 async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
     let dir = data_dir.to_owned();
-    Blocking::Threads.run(move || swarm_node::network::hand_over_addresses(&dir)).await;
+    let begin = move || {
+        swarm_node::data::mirrors::begin_shutdown(&dir);
+        swarm_node::network::hand_over_addresses(&dir);
+    };
+    Blocking::Threads.run(begin).await;
     let stopped = match process_runtime(data_dir) {
         Ok(runtime) => runtime.shut_down().await.map_err(|error| failed(&error)),
         Err(failure) => Err(failure),
@@ -317,6 +321,7 @@ async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
     let end = move || {
         swarm_node::ingress::end(&dir);
         swarm_node::network::end_data_plane(&dir);
+        swarm_node::data::mirrors::finish_shutdown(&dir);
     };
     Blocking::Threads.run(end).await;
     stopped

@@ -135,7 +135,7 @@ pub fn problem(view: &View, volume: ObjectId) -> Option<String> {
         )),
     });
     let Some(set) = mirror.set.as_ref().filter(|_| mirror.spec.is_on()) else {
-        return reported.or_else(|| Some(format!("{} is converting it", host(view, primary))));
+        return reported.or_else(|| Some(without_copies(view, volume, primary)));
     };
     if !is_up(view, primary) {
         return Some(stranded(view, volume, set));
@@ -152,6 +152,19 @@ pub fn problem(view: &View, volume: ObjectId) -> Option<String> {
     reported.or_else(missing).or_else(no_heir).or_else(no_quorum)
 }
 
+fn without_copies(view: &View, volume: ObjectId, primary: NodeId) -> String {
+    let (place, name) = (host(view, primary), name(view, volume));
+    let mut awaited = view.tasks_on(primary).filter_map(|it| volume_users::awaited_by(it));
+    if view.nodes.contains_key(&primary) && !awaited.any(|it| it == name) {
+        return format!("{place} is converting it");
+    }
+    let swarm = namespace(view, volume).map(Namespace::command).unwrap_or_default();
+    format!(
+        "no copy is known to be current: restore a backup, or the newest `diverged-…` snapshot in \
+         `{swarm} volume backups {name}`"
+    )
+}
+
 fn lacks_copy(view: &View, set: &CopySet) -> String {
     let Some(node) = set.secondaries().find(|it| !set.is_current(*it)) else {
         return "no further node can take a copy: add or activate one".to_owned();
@@ -161,8 +174,8 @@ fn lacks_copy(view: &View, set: &CopySet) -> String {
         _ if !is_up(view, node) => format!("the copy on {place} is behind: start that node"),
         Some(Standing::Joining) => format!("the copy on {place} is catching up"),
         Some(Standing::Behind | Standing::Current) | None => format!(
-            "the copy on {place} is catching up; if that does not end, open the TCP port after the \
-             cluster's, usually 2378, between the nodes"
+            "the copy on {place} is catching up, after a pause of up to 2 minutes if its link has failed \
+             repeatedly; it needs the TCP port after the cluster's, usually 2378"
         ),
     }
 }

@@ -8,6 +8,8 @@ impl Users for Nobody {
     fn suspend(&mut self) {}
 
     fn resume(&mut self) {}
+
+    fn kill(&mut self) {}
 }
 
 fn main() -> anyhow::Result<()> {

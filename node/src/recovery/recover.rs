@@ -100,11 +100,8 @@ pub struct Survivor<'a> {
 impl Survivor<'_> {
     /// The report from which a user decides whether to recover.
     pub fn report(&self) -> RecoveryReport {
-        let stays = |node: &Node| {
-            node.spec.role == Role::Worker || node.id == self.me || self.heard.contains(&node.id)
-        };
         let members = |kept: bool| {
-            let nodes = self.view.nodes.values().filter(move |node| stays(node) == kept);
+            let nodes = self.view.nodes.values().filter(move |node| self.stays(node) == kept);
             nodes.map(|node| self.member(node)).collect::<Vec<_>>()
         };
         let (kept, lost) = (members(true), members(false));
@@ -137,14 +134,24 @@ impl Survivor<'_> {
         }
     }
 
+    fn stays(&self, node: &Node) -> bool {
+        node.spec.role == Role::Worker || node.id == self.me || self.heard.contains(&node.id)
+    }
+
     fn member(&self, node: &Node) -> RecoveryMember {
+        let view = self.view;
+        let stays = |id| view.nodes.get(&id).is_some_and(|it| self.stays(it));
+        let heir = |volume| view.copy_set(volume)?.heir(stays);
+        let volumes = view.volumes_on(node.id).filter(|it| heir(it.id).is_none());
+        let copies = view.mirrors.keys().filter(|it| heir(**it) == Some(node.id));
         RecoveryMember {
             node_id: node.id,
             hostname: node.description.hostname.clone(),
             role: node.spec.role,
             addr: node.status.addr.clone(),
             voter: self.voters.contains(&node.id),
-            volumes: self.view.volumes_on(node.id).map(|it| it.spec.name().to_string()).collect(),
+            volumes: volumes.map(|it| it.spec.name().to_string()).collect(),
+            copies: copies.map(|it| swarm_data::holders::name(view, *it).to_owned()).collect(),
         }
     }
 }

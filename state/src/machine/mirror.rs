@@ -113,13 +113,19 @@ impl Change<'_> {
                     return None;
                 };
                 let record = own_set(*id)?.record.changed(*proposal).ok()?;
-                self.put_record(volume, record)
+                self.put_record(volume, record)?;
+                // A copy that seemed to be lost may have come back.
+                self.set_filled(volume, node, true)
             }
             MirrorStep::End(id) => {
                 own_set(*id)?;
                 self.end_copies(volume, |it| it != node)
             }
             MirrorStep::Release => self.with_mirror(volume, |it| _ = it.spare.remove(&node)),
+            MirrorStep::Lose(id) => {
+                mirror.set.as_ref().filter(|it| it.id == *id)?;
+                self.set_filled(volume, node, false)
+            }
             MirrorStep::Report(report) => {
                 let is_holder =
                     mirror.set.as_ref().is_some_and(|it| it.holders.contains_key(&node));
@@ -131,11 +137,17 @@ impl Change<'_> {
         }
     }
 
+    fn set_filled(&mut self, volume: ObjectId, node: NodeId, was_filled: bool) -> Option<()> {
+        let set = Arc::make_mut(self.view.mirrors.get_mut(&volume)?).set.as_mut()?;
+        set.holders.get_mut(&node).map(|it| it.was_filled = was_filled)
+    }
+
     fn put_record(&mut self, volume: ObjectId, record: Record) -> Option<()> {
         let set = Arc::make_mut(self.view.mirrors.get_mut(&volume)?).set.as_mut()?;
         set.holders.retain(|_, it| record.standing(it.copy).is_some());
         for holder in set.holders.values_mut() {
-            holder.was_filled |= record.standing(holder.copy) == Some(Standing::Current);
+            let is_current = |it: &Record| it.standing(holder.copy) == Some(Standing::Current);
+            holder.was_filled |= is_current(&record) && !is_current(&set.record);
         }
         set.record = record;
         Some(())
@@ -188,6 +200,7 @@ impl Change<'_> {
         });
         for (volume, record) in next.collect::<Option<Vec<_>>>()? {
             self.put_record(volume, record);
+            self.set_filled(volume, node, true);
             self.rehome(volume, node);
         }
         Some(())
@@ -236,11 +249,8 @@ impl Change<'_> {
                 self.end_copies(volume, |_| false);
                 continue;
             }
-            let Some(set) = &mirror.set else { continue };
-            let mut current = [set.primary()].into_iter().chain(set.secondaries());
-            if let Some(heir) =
-                current.find(|it| set.is_current(*it) && self.view.nodes.contains_key(it))
-            {
+            let stays = |node| self.view.nodes.contains_key(&node);
+            if let Some(heir) = mirror.set.as_ref().and_then(|it| it.heir(stays)) {
                 self.bequeath(volume, heir, None);
             }
         }

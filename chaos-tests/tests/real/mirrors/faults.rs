@@ -125,9 +125,11 @@ async fn only_a_person_chooses_a_copy_that_is_behind() -> Result<()> {
 
 #[test(needs(SLOW_BOXES))]
 async fn the_last_box_goes_on_after_a_recovery() -> Result<()> {
-    let (mut site, primary, _other) = Site::start().await?;
+    let (mut site, primary, other) = Site::start().await?;
     site.cut_power(&[primary, 2])?;
-    site.until("swarm recover --yes").await?;
+    let report = site.until("swarm recover --yes").await?;
+    assert!(report.contains(&format!("box{other}: data\nThat gives up all writes")), "{report}");
+    assert!(!report.contains("stays on the excluded managers"), "{report}");
     site.verify().await?;
     site.run("swarm volume ls 2>&1 | grep 'no further node'").await.map(drop)
 }
@@ -145,4 +147,43 @@ async fn a_removed_box_is_replaced_and_two_volumes_fail_over_together() -> Resul
     site.run(&format!("swarm node rm --force box{primary}")).await?;
     assert_eq!(site.mirrored("data", 2).await?, site.mirrored("wal", 2).await?);
     site.verify().await
+}
+
+/// Shuts these boxes down at the same time.
+async fn shut_down(site: &mut Site, boxes: &[usize]) -> Result<()> {
+    for number in boxes {
+        site.cluster.node(*number).stop().await?;
+    }
+    let stops = boxes.iter().map(|it| site.on(*it, "swarm daemon --stop-tasks"));
+    futures::future::try_join_all(stops).await?;
+    assert_eq!(site.mirror_process(boxes[0])?, None);
+    site.cut_power(boxes)
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn a_shutdown_keeps_unsynced_writes_and_does_not_hang_without_a_secondary() -> Result<()> {
+    // Its stop takes longer than a secondary waits by itself.
+    let script = "trap 'sleep 9; echo stopped >>/data/stops; exit' TERM; sleep 9999 & wait";
+    let mut site = Site::empty(2).await?;
+    site.run(&format!(
+        "{CREATE}
+        swarm service create --name db --monitor 0s --stop-grace-period 1h -v data:/data app:1 sh -c \"{script}\""
+    ))
+    .await?;
+    let (first, stops) =
+        (site.mirrored("data", 2).await?, "swarm exec db busybox wc -l /data/stops");
+    shut_down(&mut site, &[first]).await?;
+    assert_eq!(site.until(stops).await?, "1 /data/stops");
+
+    site.boot(&[first]).await?;
+    site.mirrored("data", 2).await?;
+    shut_down(&mut site, &[0, 1]).await?;
+    site.boot(&[0, 1]).await?;
+    assert_eq!(site.until(stops).await?, "2 /data/stops");
+
+    let primary = site.mirrored("data", 2).await?;
+    site.cut_power(&[1 - primary, 2])?;
+    shut_down(&mut site, &[primary]).await?;
+    site.boot(&[0, 1, 2]).await?;
+    site.until(stops).await.map(drop)
 }

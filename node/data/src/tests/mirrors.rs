@@ -115,3 +115,13 @@ fn a_conversion_continues_after_a_crash_at_each_step() {
     assert_eq!(duty(&view, Some(known), false), Duty::Succeed);
     assert_eq!(duty(&view, Some(new), false), Duty::Register(new));
 }
+
+#[test]
+fn a_volume_whose_copies_were_all_set_aside_is_not_called_converting() {
+    let mut view = database(&[]);
+    mirror(&mut view, VOLUME, &[]);
+    change(&mut view, |it| it.set = None);
+    assert!(problem(&view, VOLUME).unwrap().contains("is converting it"));
+    view.nodes.remove(&node(1));
+    assert!(problem(&view, VOLUME).unwrap().contains("no copy is known to be current"));
+}

@@ -26,6 +26,9 @@ pub struct RecoveryMember {
     /// The names of the volumes that have data on it.
     #[serde(default)]
     pub volumes: Vec<String>,
+    /// The names of the mirrored volumes that continue with its copy. Another copy may have later writes.
+    #[serde(default)]
+    pub copies: Vec<String>,
 }
 
 /// The state of this node, and the effect of a recovery without the majority.

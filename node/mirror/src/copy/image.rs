@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Write as _;
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -75,7 +76,14 @@ impl Image {
     }
 
     pub(crate) fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
-        self.file.write_all_at(data, offset).map_err(Error::io("write", &self.path))
+        self.file.write_all_at(data, offset).map_err(Error::io("write", &self.path))?;
+        // This starts the disk on a region that a large write has completed. The next sync reports any error.
+        let (region, end) = (offset / REGION_BYTES, offset + data.len() as u64);
+        if data.len() >= BLOCK && end / REGION_BYTES > region {
+            let (start, length) = (region * REGION_BYTES, NonZeroU64::new(REGION_BYTES));
+            let _is_heeded = rustix::fs::fadvise(&self.file, start, length, Advice::DontNeed);
+        }
+        Ok(())
     }
 
     pub(crate) fn sync(&self) -> Result<(), Error> {

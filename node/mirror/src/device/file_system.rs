@@ -80,7 +80,8 @@ pub fn mount_image(directory: &Path, at: &Path) -> Result<(), Error> {
 fn mount_file(file: &Path, at: &Path) -> Result<(), Error> {
     create_directory(at)?;
     let (device, _keeps_it) = attach(file)?;
-    let options = ["-n", "-t", "ext4", "-o", "nodev,nosuid,noatime,errors=remount-ro"];
+    // The last option keeps systemd from unmounting it at a shutdown before the tasks have stopped.
+    let options = ["-t", "ext4", "-o", "nodev,nosuid,noatime,errors=remount-ro,x-initrd.mount"];
     run("mount", &options, &[&device, at]).map(drop)
 }
 
@@ -89,6 +90,15 @@ fn mount_file(file: &Path, at: &Path) -> Result<(), Error> {
 pub fn detach(at: &Path) {
     while rustix::mount::unmount(at, UnmountFlags::DETACH).is_ok() {}
     let _is_gone = fs::remove_dir(at).or_else(|_| fs::remove_file(at));
+}
+
+/// Writes the cache of the file system at `at`. This waits for the secondaries, until the device ends.
+///
+/// # Errors
+/// When the device has ended.
+pub fn sync(at: &Path) -> Result<(), Error> {
+    let directory = File::open(at).map_err(Error::io("open", at))?;
+    rustix::fs::syncfs(directory).map_err(Error::io("sync", at))
 }
 
 /// Like [`grow`], for the `file` of a volume that is not mounted. It needs no `CAP_SYS_RESOURCE`.
@@ -117,7 +127,7 @@ fn attach(file: &Path) -> Result<(PathBuf, File), Error> {
 /// # Errors
 /// When a program still uses it.
 pub fn unmount(at: &Path) -> Result<(), Error> {
-    run("umount", &["-n"], &[at]).map(drop)
+    run("umount", &[], &[at]).map(drop)
 }
 
 /// Lets the mounted file system fill a volume that has grown.

@@ -7,7 +7,7 @@ mod file_system;
 mod fuse;
 
 pub use self::file_system::{
-    check_machine, detach, format, grow, grow_unmounted, mount, mount_image, unmount,
+    check_machine, detach, format, grow, grow_unmounted, mount, mount_image, sync, unmount,
 };
 pub(crate) use self::fuse::serve;
 

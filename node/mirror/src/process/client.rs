@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::requests::{self, Action, Placement, Request, Response};
 use crate::error::Error;
-use crate::volume::Status;
+use crate::volume::{PRIMARY_WITHIN, Status};
 
 /// The time for a request that may wait for the disk and for a slow secondary.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -84,6 +84,17 @@ impl Client {
     /// When the process does not answer.
     pub fn close(&self) -> Result<(), Error> {
         self.call(Action::Close, PATIENCE).map(drop)
+    }
+
+    /// Tells the process, if it runs, that its machine shuts down and its daemon has stopped.
+    pub fn begin_shutdown(&self) {
+        let _has_no_answer = self.call(Action::BeginShutdown, PATIENCE);
+    }
+
+    /// Ends the process once its volumes are unmounted, also those of other nodes that shut down.
+    pub fn finish_shutdown(&self) {
+        let _has_no_answer = self.call(Action::FinishShutdown, PRIMARY_WITHIN + PATIENCE);
+        self.end_process(true);
     }
 
     /// Ends the process if it has no open copy, or if that `is_forced`.

@@ -122,6 +122,8 @@ impl Host {
                 let removed = self.volumes.lock().remove(name);
                 removed.inspect(Volume::close);
             }
+            Action::BeginShutdown => self.all().iter().try_for_each(Volume::begin_shutdown)?,
+            Action::FinishShutdown => Volume::finish_shutdown(&self.all()),
             Action::Exit { is_forced } if is_forced || self.volumes.lock().is_empty() => {
                 std::process::exit(0)
             }
@@ -146,6 +148,10 @@ impl Host {
             )));
         }
         Ok(())
+    }
+
+    fn all(&self) -> Vec<Volume> {
+        self.volumes.lock().values().cloned().collect()
     }
 
     fn volume(&self, name: &str) -> Result<Volume, Error> {

@@ -56,6 +56,8 @@ pub(super) enum Action {
     EndDevice,
     Audit,
     Close,
+    BeginShutdown,
+    FinishShutdown,
     Exit { is_forced: bool },
 }
 

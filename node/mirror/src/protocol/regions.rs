@@ -48,6 +48,12 @@ impl Regions {
         has_new
     }
 
+    /// Whether it has the region with this number.
+    pub fn contains(&self, region: u64) -> bool {
+        let (index, bit) = place(region);
+        self.0.get(index).is_some_and(|it| it & bit != 0)
+    }
+
     /// Adds the regions of `other`.
     pub fn add(&mut self, other: &Self) {
         self.0.resize(self.0.len().max(other.0.len()), 0);

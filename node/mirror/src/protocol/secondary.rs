@@ -5,6 +5,9 @@ use super::messages::{Answer, Order};
 use super::regions::{BLOCK_BYTES, REGION_BYTES, Regions};
 use super::stored::Stored;
 
+/// A sequential writer gets this many bytes marked ahead, because each mark waits for the disk's queued writes.
+const AHEAD_BYTES: u64 = 16 * REGION_BYTES;
+
 /// Writes to the own copy, in either role.
 pub(super) fn write(
     stored: &mut Stored,
@@ -12,7 +15,14 @@ pub(super) fn write(
     data: &[u8],
     effects: &mut dyn Effects,
 ) -> Result<(), Fault> {
-    if stored.marks.add_bytes(offset, data.len() as u64) {
+    let length = data.len() as u64;
+    if stored.marks.add_bytes(offset, length) {
+        let last = (offset + length - 1) / REGION_BYTES;
+        let is_marked = |back| last.checked_sub(back).is_some_and(|it| stored.marks.contains(it));
+        if length >= BLOCK_BYTES && [1, 2].into_iter().all(is_marked) {
+            let rest = stored.record.size().saturating_sub(offset);
+            stored.marks.add_bytes(offset, rest.min(AHEAD_BYTES));
+        }
         effects.store(stored)?;
     }
     effects.write(offset, data)

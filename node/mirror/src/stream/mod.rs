@@ -26,6 +26,7 @@ pub struct Peer {
 pub(crate) enum Opening {
     /// The answer is an optional `Welcome`. Orders and answers follow.
     Session { volume: String, hello: Hello },
-    /// Each `()` of the primary gets one back while the secondary follows it. No disk and no order delays them.
+    /// Each pulse says whether the primary's machine shuts down, and gets a `()` back while the secondary
+    /// follows it. No disk and no order delays them.
     Pulse { volume: String, hello: Hello },
 }

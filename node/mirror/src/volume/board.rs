@@ -28,6 +28,12 @@ pub(super) struct Board {
     promised: Duration,
     /// When this copy has last answered a pulse, or else learnt of the term.
     heard: Duration,
+    /// When the device has last taken a write.
+    pub(super) written: Duration,
+    /// Whether this machine shuts down.
+    pub(super) is_leaving: bool,
+    /// Whether the last pulse has said so of the primary's machine.
+    pub(super) is_primary_leaving: bool,
     pub(super) is_closed: bool,
 }
 
@@ -49,6 +55,9 @@ impl Board {
             // The primary of the first term succeeds nobody.
             promised: if is_first { Duration::ZERO } else { now() },
             heard: now(),
+            written: Duration::ZERO,
+            is_leaving: false,
+            is_primary_leaving: false,
             is_closed: false,
         }
     }
@@ -82,6 +91,13 @@ impl Board {
             time if time >= SILENCE => Silence::Brief,
             _ => Silence::None,
         }
+    }
+
+    /// Whether this is a required secondary that hears its primary.
+    pub(super) fn follows(&self, now: Duration) -> bool {
+        self.status.state == State::Secondary
+            && !self.is_behind(self.id)
+            && self.silence(now) == Silence::None
     }
 
     pub(super) fn has_lease(&self, now: Duration) -> bool {
@@ -127,12 +143,12 @@ impl Board {
     }
 
     /// Promises the sender of `hello` not to serve for a while. Returns whether this secondary follows it.
-    pub(super) fn promise(&mut self, hello: Hello) -> bool {
+    pub(super) fn promise(&mut self, hello: Hello, is_leaving: bool) -> bool {
         let own =
             Hello { term: self.record.term(), primary: self.record.primary(), secondary: self.id };
         let follows = hello == own && self.status.state == State::Secondary && !self.is_closed;
         if follows {
-            (self.promised, self.heard) = (now(), now());
+            (self.promised, self.heard, self.is_primary_leaving) = (now(), now(), is_leaving);
         }
         follows
     }

@@ -145,7 +145,8 @@ impl Dialler<'_> {
     fn beat(&mut self, pulse: &mut Receiver) -> io::Result<()> {
         let sent = now();
         pulse.set_patience(Some(self.patience()))?;
-        pulse.sender().send(&())?;
+        let is_leaving = self.shared.board.lock().is_leaving;
+        pulse.sender().send(&is_leaving)?;
         pulse.receive::<()>()?;
         self.heard = sent;
 

@@ -16,6 +16,9 @@ pub trait Users: Send {
 
     /// Lets those continue that `suspend` has stopped.
     fn resume(&mut self);
+
+    /// Ends all of them, without letting them run.
+    fn kill(&mut self);
 }
 
 /// Runs until the owner ends or replaces the device `number`.
@@ -29,10 +32,14 @@ pub(super) fn run(shared: &Shared, number: u64, users: &mut dyn Users) {
         }
         users.suspend();
         while !shared.wait(Some(REPEAT), |it| is_over(it) || is_served(it)) {
-            if shared.board.lock().is_closed {
+            let board = shared.board.lock();
+            if board.is_closed {
                 break;
             }
-            users.suspend();
+            // They would keep the machine waiting for their whole grace period.
+            let are_doomed = board.is_leaving && board.device != Some(number);
+            drop(board);
+            if are_doomed { users.kill() } else { users.suspend() }
         }
         users.resume();
     }

@@ -29,9 +29,9 @@ fn answer_pulse(
 ) -> io::Result<()> {
     receiver.set_patience(Some(2 * SILENCE))?;
     loop {
-        receiver.receive::<()>()?;
+        let is_leaving = receiver.receive()?;
         let was_silent = shared.board.lock().silence(now()) != Silence::None;
-        if !is_primary() || !shared.board.lock().promise(hello) {
+        if !is_primary() || !shared.board.lock().promise(hello, is_leaving) {
             return Ok(());
         }
         if was_silent {

@@ -103,6 +103,7 @@ impl Blocks for Handle {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> bool {
+        self.shared.board.lock().written = now();
         self.fits(offset, data.len())
             && self.shared.with_core(|core| {
                 if self.is_open(core) {

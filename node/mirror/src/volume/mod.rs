@@ -8,6 +8,7 @@ mod follower;
 mod handle;
 mod session;
 mod shared;
+mod shutdown;
 mod status;
 mod timing;
 
@@ -19,6 +20,7 @@ use std::time::Duration;
 pub use self::fence::Users;
 pub(crate) use self::handle::Handle;
 use self::shared::Shared;
+pub(crate) use self::shutdown::PRIMARY_WITHIN;
 pub use self::status::{Silence, Status};
 pub(crate) use self::timing::SILENCE;
 use self::timing::{CHECKPOINT, now};
@@ -50,7 +52,9 @@ impl Volume {
         record: Record,
         peers: BTreeMap<CopyId, Peer>,
     ) -> Result<(), Error> {
-        self.0.board.lock().peers = peers;
+        let mut board = self.0.board.lock();
+        (board.peers, board.is_leaving) = (peers, false);
+        drop(board);
         self.0.handle(Input::Record(record));
 
         let mut board = self.0.board.lock();
@@ -108,6 +112,17 @@ impl Volume {
     /// Compares the copies, with a fifth of the time, and repairs the secondaries.
     pub(crate) fn audit(&self) -> Result<(), Error> {
         handle::audit(&self.0)
+    }
+
+    /// Notes that the machine shuts down, until a daemon passes the next record.
+    pub(crate) fn begin_shutdown(&self) -> Result<(), Error> {
+        self.0.board.lock().is_leaving = true;
+        self.0.spawn("shutdown", shutdown::watch)
+    }
+
+    /// Closes all copies of a machine that shuts down, each after its last write.
+    pub(crate) fn finish_shutdown(all: &[Self]) {
+        shutdown::finish(&Vec::from_iter(all.iter().map(|it| &*it.0)));
     }
 
     /// Ends the device, the sessions and the threads. The files are free when this returns.

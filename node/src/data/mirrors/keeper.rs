@@ -9,7 +9,7 @@ use swarm_data::holders::{host, is_up, name};
 use swarm_data::mirror_duty::{Duty, Local, LocalCopy};
 use swarm_mirror::copy as files;
 use swarm_model::id::{NodeId, ObjectId};
-use swarm_model::mirror::{CopyReport, MirrorStep};
+use swarm_model::mirror::{CopyHolder, CopyReport, MirrorStep};
 use swarm_model::units::Bytes;
 use swarm_model::view::View;
 use tokio::time::{sleep, timeout};
@@ -186,7 +186,11 @@ async fn register(volume: &Volume, own: LocalCopy) -> Result<(), Failure> {
 
 async fn create(volume: &Volume, view: &View, set: ObjectId) -> Result<(), Failure> {
     let Some(copies) = view.copy_set(volume.id) else { return Ok(()) };
-    let (copy, record) = (copies.holders[&volume.node.id].copy, copies.record.clone());
+    let (CopyHolder { copy, was_filled }, record) =
+        (copies.holders[&volume.node.id], copies.record.clone());
+    if was_filled && volume.tell(MirrorStep::Lose(set)).await.is_err() {
+        return Ok(());
+    }
     let (fresh, now) = (ObjectId::from_raw(volume.node.draw()), volume.node.clock.now());
     let work = move |it: &Volume| {
         let (volumes, draft) = (&it.node.volumes, it.node.volumes.draft(it.id));

@@ -18,7 +18,9 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
 use self::part::{Mirrors, Volume};
-pub use self::process::{end, run_if_asked};
+#[cfg(feature = "testing")]
+pub use self::process::end;
+pub use self::process::{begin_shutdown, finish_shutdown, run_if_asked};
 use crate::worker::Worker;
 
 /// Runs until the node stops. The process and the mounts stay. `listen` is the address of the mesh.

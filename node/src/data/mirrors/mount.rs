@@ -78,8 +78,7 @@ pub(super) async fn revoke(volume: &Volume, set: ObjectId) -> Result<(), Failure
     };
     kill().await;
     let point = at.clone();
-    let sync = move || std::fs::File::open(point).and_then(|it| Ok(rustix::fs::syncfs(it)?));
-    drop(timeout(SYNC_PATIENCE, on_thread(move || sync().map_err(|it| it.to_string()))).await);
+    drop(timeout(SYNC_PATIENCE, on_thread(move || device::sync(&point))).await);
     // Without a process, the device has ended already.
     on_thread(move || client.end_device()).await.ok();
     while timeout(KILL_AGAIN, await_unused(node, &hold)).await.is_err() {

@@ -65,13 +65,37 @@ pub(super) fn start(node: &Mirrors) -> Result<(), Failure> {
     }
 }
 
-/// Ends the process and the mounts of a stopped node. Blocking.
+/// Ends the process and the mounts of a stopped node, like a power cut. Blocking.
+#[cfg(feature = "testing")]
 pub fn end(data_dir: &Path) {
     Client::new(&socket(data_dir), "").end_process(true);
+    mounts(data_dir).for_each(|it| device::detach(&it));
+}
+
+/// Prepares the copies of a stopped node for the last writes of its tasks. Blocking.
+pub fn begin_shutdown(data_dir: &Path) {
+    Client::new(&socket(data_dir), "").begin_shutdown();
+}
+
+/// Unmounts the volumes of a node whose tasks have ended, and ends the process. Blocking.
+pub fn finish_shutdown(data_dir: &Path) {
+    std::thread::scope(|scope| {
+        for at in mounts(data_dir) {
+            scope.spawn(move || {
+                if let Err(error) = device::sync(&at) {
+                    tracing::warn!(error = error.in_full(), "a volume has only its synced writes");
+                }
+                device::detach(&at);
+            });
+        }
+        Client::new(&socket(data_dir), "").finish_shutdown();
+    });
+}
+
+fn mounts(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
     let entries =
         std::fs::read_dir(mount_points::directory(data_dir)).into_iter().flatten().flatten();
-    let own = entries.filter(|it| it.file_name().to_string_lossy().contains(".mirror"));
-    own.for_each(|it| device::detach(&it.path()));
+    entries.filter(|it| it.file_name().to_string_lossy().contains(".mirror")).map(|it| it.path())
 }
 
 struct Tasks(VolumeUsers);
@@ -83,6 +107,10 @@ impl Users for Tasks {
 
     fn resume(&mut self) {
         self.0.resume();
+    }
+
+    fn kill(&mut self) {
+        self.0.kill();
     }
 }
 

@@ -51,7 +51,7 @@ pub struct CopySet {
 pub struct CopyHolder {
     /// Its copy.
     pub copy: CopyId,
-    /// Whether the copy was ever current, and thus has a file system.
+    /// Whether the copy was current since it was made, and thus has a file system.
     pub was_filled: bool,
 }
 
@@ -103,6 +103,8 @@ pub enum MirrorStep {
     Release,
     /// The state of its copy.
     Report(CopyReport),
+    /// Its copy in this set is gone, and it makes an empty one.
+    Lose(ObjectId),
 }
 
 /// A decision of the leader about a set.
@@ -143,6 +145,12 @@ impl CopySet {
     /// Whether the copy of `node` has all acknowledged writes.
     pub fn is_current(&self, node: NodeId) -> bool {
         self.standing(node) == Some(Standing::Current)
+    }
+
+    /// The node whose copy goes on after a recovery: the primary if it `stays`, or else a current copy that does.
+    pub fn heir(&self, stays: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let mut all = [self.primary()].into_iter().chain(self.secondaries());
+        all.find(|it| self.is_current(*it) && self.holders[it].was_filled && stays(*it))
     }
 
     /// The nodes of all copies but the primary.

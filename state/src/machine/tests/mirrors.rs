@@ -127,6 +127,23 @@ fn a_node_takes_only_the_steps_of_its_own_copy() {
 }
 
 #[test]
+fn a_copy_that_was_made_anew_cannot_be_forced_until_it_is_admitted() {
+    let mut log = site();
+    let force = |log: &mut Log| {
+        let edit = MirrorEdit::Force(node(2), vec![(DATA, log.set(DATA).version())]);
+        log.apply(Op::Mirror(Box::new(edit)))
+    };
+    log.mirror(MirrorEdit::Step(node(2), DATA, MirrorStep::Lose(SET)));
+    let copy = CopyId(2);
+    for change in [Shift::Raise(Default::default()), Shift::Drop(copy), Shift::Enlist(copy)] {
+        log.shift(1, DATA, change);
+        force(&mut log).expect_err("it is empty");
+    }
+    log.shift(1, DATA, Shift::Admit(copy));
+    force(&mut log).expect("it is filled");
+}
+
+#[test]
 fn the_copies_outlast_the_removal_of_their_primary_and_an_update_that_omits_them() {
     let mut log = site();
     let update = |mirror| Op::UpdateObject {
