@@ -223,7 +223,7 @@ run_sim() {
     target/sim/fuzz --from "$SEED" --seeds 50 --twice
     target/sim/fuzz --from "$((SEED + 50))" --seeds "$((${SWARM_SIM_SEEDS:-1000} - 50))"
     # An optimised build of this test would take longer than its seeds.
-    SWARM_SEED=$SEED SWARM_SIM_SEEDS=${SWARM_SIM_SEEDS:-5000} cargo test --locked --workspace --test sim_seeds -- --nocapture lives::no_life
+    SWARM_SEED=$SEED SWARM_SIM_SEEDS=${SWARM_SIM_SEEDS:-5000} cargo test --locked --workspace --test sim_seeds -- --nocapture ::no_life
 }
 
 # Lints and builds the release, tries `swarm dev`, and makes a Debian package.

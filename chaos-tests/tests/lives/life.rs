@@ -23,7 +23,7 @@ impl World {
     pub(super) fn live(&mut self) {
         self.join(LEADER);
         WORKERS.into_iter().for_each(|host| self.join(host));
-        self.deploy();
+        self.deploy(None);
         (0..3).for_each(|_| self.advance());
         self.protect();
         self.advance();
@@ -172,7 +172,7 @@ impl World {
         }
     }
 
-    fn remove_destroyed_node(&mut self) {
+    pub(super) fn remove_destroyed_node(&mut self) {
         for host in WORKERS {
             let id = self.hosts[host].id;
             if self.hosts[host].is_destroyed && self.view.nodes.contains_key(&id) {

@@ -8,11 +8,13 @@ mod feature;
 mod leader;
 mod ledger;
 mod life;
+mod mirrored;
 mod restores;
 mod setup;
 mod worker;
 mod world;
 
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use self::feature::Coverage;
@@ -21,6 +23,12 @@ use self::world::{Mistake, World};
 
 /// Default number of seeds, which suffices for all pairs of features.
 const USUAL: u64 = 300;
+
+fn seeds(usual: u64) -> Range<u64> {
+    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+    let first = number("SWARM_SEED").unwrap_or(0);
+    first..first + number("SWARM_SIM_SEEDS").unwrap_or(usual)
+}
 
 fn live(seed: u64, mistake: Option<Mistake>) -> World {
     let mut world = World::new(seed, mistake);
@@ -32,11 +40,10 @@ fn live(seed: u64, mistake: Option<Mistake>) -> World {
 
 #[test]
 fn no_life_breaks_a_rule_and_each_pair_of_features_occurs() {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let first = number("SWARM_SEED").unwrap_or(0);
-    let seeds = number("SWARM_SIM_SEEDS").unwrap_or(USUAL);
+    let all = seeds(USUAL);
+    let (first, seeds) = (all.start, all.end - all.start);
     let (mut coverage, mut failures) = (Coverage::default(), Vec::<(u64, Rule)>::new());
-    for seed in first..first + seeds {
+    for seed in all {
         let world = live(seed, None);
         coverage.add(&world.features);
         let Some(rule) = world.ledger.broken else { continue };

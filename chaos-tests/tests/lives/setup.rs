@@ -7,6 +7,7 @@ use swarm_model::backup::{BackupEdit, BackupPolicy, BackupSubject, BackupTarget}
 use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::{ClusterId, NodeId, ObjectId, SealingKeyId, ServiceId};
+use swarm_model::mirror::MirrorSpec;
 use swarm_model::mount::{BindSource, Mount, MountSource, VolumeSource};
 use swarm_model::new_node::NewNode;
 use swarm_model::node::{Availability, NodeDescription, Role};
@@ -59,14 +60,14 @@ impl World {
         self.hosts.push(Host { id, ..Host::default() });
     }
 
-    pub(super) fn deploy(&mut self) {
+    pub(super) fn deploy(&mut self, mirror: Option<MirrorSpec>) {
         let volume = |name: &str| {
-            let source = VolumeSource { name: name.to_owned(), ..VolumeSource::default() };
+            let source = VolumeSource { name: name.to_owned(), mirror, ..VolumeSource::default() };
             Mount { target: format!("/{name}"), source: MountSource::Volume(source) }
         };
         let mut mounts = vec![volume("data")];
         mounts.extend(self.draws(Feature::TwoVolumes, 60).then(|| volume("log")));
-        let has_folder = self.draws(Feature::Folder, 25);
+        let has_folder = mirror.is_none() && self.draws(Feature::Folder, 25);
         if has_folder {
             let source = BindSource { path: "/srv/www".to_owned(), ..BindSource::default() };
             mounts.push(Mount { target: "/www".to_owned(), source: MountSource::Bind(source) });

@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    fn follow_assignments(&mut self, host: usize) {
+    pub(super) fn follow_assignments(&mut self, host: usize) {
         let (view, node) = (self.view.clone(), self.hosts[host].id);
         self.hosts[host].tasks.clear();
         for task in view.tasks_on(node) {

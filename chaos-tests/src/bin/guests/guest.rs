@@ -101,9 +101,19 @@ impl<'a> Guest<'a> {
 
     /// Shuts the guest down, and returns what its console showed meanwhile.
     pub(crate) fn shut_down(&mut self) -> Result<Output> {
+        let before = self.begin_shutdown()?;
+        self.await_shutdown(before)
+    }
+
+    /// Returns the length of the console's output before the shutdown.
+    pub(crate) fn begin_shutdown(&self) -> Result<usize> {
         let before = self.console()?.text.len();
         // The connection may end before the command does.
-        self.attempt("systemctl poweroff")?;
+        self.attempt("systemctl poweroff").map(|_| before)
+    }
+
+    /// Waits until the guest is off, and returns its console's output after the first `before` bytes.
+    pub(crate) fn await_shutdown(&mut self, before: usize) -> Result<Output> {
         self.emulator.as_mut().ok_or("the guest is off")?.await_end()?;
         self.cut_power();
         let mut console = self.console()?;

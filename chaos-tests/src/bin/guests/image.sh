@@ -1,7 +1,7 @@
 # Builds the disk image of the guests in the current directory. image.rs lists the results.
 
 system=linux-image-amd64,systemd-sysv,udev,dbus,libpam-systemd,apparmor,ca-certificates,openssh-server,sudo
-tools=iproute2,procps,curl,busybox,dnsmasq-base,default-jre-headless,libc6-i386
+tools=e2fsprogs,iproute2,procps,curl,busybox,dnsmasq-base,default-jre-headless,libc6-i386
 neighbours=docker.io,ufw,firewalld,network-manager,systemd-resolved,nfs-kernel-server,samba
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
 [ -n "$mirror" ] || { echo "apt knows no mirror of Debian: run apt-get update" >&2; exit 1; }

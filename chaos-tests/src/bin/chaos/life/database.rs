@@ -30,7 +30,12 @@ pub(super) fn write_files(plan: &Plan, scratch: &Path) -> Result<()> {
     ensure!(rows.exists(), "{} is missing: build all programs of the workspace", rows.display());
     servers::add_program(&root, &rows.to_string_lossy())?;
     servers::pack(&root, &scratch.join("image.tar"))?;
-    let file = if plan.has(P::Manifest) { manifest(plan) } else { compose(plan) };
+    write_file(plan, scratch, false)
+}
+
+/// Writes the manifest or the Compose file. With `has_copies`, the Compose file asks for mirrored volumes.
+pub(super) fn write_file(plan: &Plan, scratch: &Path, has_copies: bool) -> Result<()> {
+    let file = if plan.has(P::Manifest) { manifest(plan) } else { compose(plan, has_copies) };
     Ok(fs::write(scratch.join("app.yaml"), file.to_string())?)
 }
 
@@ -92,7 +97,9 @@ pub(super) fn rollback(plan: &Plan) -> &'static str {
     }
 }
 
-fn compose(plan: &Plan) -> Value {
+fn compose(plan: &Plan, has_copies: bool) -> Value {
+    let options = if has_copies { json!({"copies": 2, "size": "32m"}) } else { json!({}) };
+    let volume = |name: &&'static str| (*name, json!({"name": name, "driver_opts": options}));
     let mut mounts = Vec::from_iter(volumes(plan).iter().map(|it| format!("{it}:/{it}")));
     mounts.extend(plan.has(P::Folder).then(|| "./log:/log".to_owned()));
     mounts.extend(plan.has(P::AbsoluteFolder).then(|| "/mnt/db:/data".to_owned()));
@@ -101,7 +108,7 @@ fn compose(plan: &Plan) -> Value {
             "image": "database:1", "command": "/bin/database", "ports": [format!("{PORT}:8000")],
             "environment": {"RELEASE": "@RELEASE", "BALLAST": ballast(plan)}, "volumes": mounts,
         }},
-        "volumes": Value::from_iter(volumes(plan).iter().map(|it| (*it, json!({"name": it})))),
+        "volumes": Value::from_iter(volumes(plan).iter().map(volume)),
     })
 }
 

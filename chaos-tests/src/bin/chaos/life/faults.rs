@@ -17,8 +17,8 @@ const FILL: &str = "fallocate -l $(($(stat -fc '%a*%S' /mnt) / 100 * 99)) /mnt/f
 const KILL: &str = "kill -9 $(grep -lszx 'daemo[n]' /proc/[0-9]*/cmdline | cut -d/ -f3)";
 
 impl World {
-    /// Does nothing if the fault cannot happen now.
-    pub(super) async fn inject(&mut self, step: Step) -> Result<()> {
+    /// Does nothing if the fault cannot happen now. With `was_calm`, all copies are current.
+    pub(super) async fn inject(&mut self, step: Step, was_calm: bool) -> Result<()> {
         let distance = match step.victim {
             Victim::Holder => 0,
             Victim::Next => 1,
@@ -47,7 +47,7 @@ impl World {
                 if !(BOXES.iter().any(|it| self.is_silent(*it))
                     || victim == 0 && self.plan.has(P::Workers)) =>
             {
-                self.destroy(victim)?;
+                self.destroy(victim, was_calm)?;
             }
             _ => return Ok(()),
         }
@@ -66,13 +66,17 @@ impl World {
         Ok(())
     }
 
-    fn destroy(&mut self, victim: usize) -> Result<()> {
+    fn destroy(&mut self, victim: usize, was_calm: bool) -> Result<()> {
         let mut gone = database::rows_below(&self.machines[victim].path("/mnt")?);
         if self.plan.has(P::ToDisks) || self.plan.has(P::ToNode) && victim == STORE {
             // The content of the backups on this disk is unknown.
             gone.extend(0..=self.sent);
             self.ledger.backed_up(Rows::new());
             self.backups.clear();
+        }
+        if self.plan.has(P::Mirrored) && !was_calm {
+            // The victim may have the only current copy.
+            gone.extend(0..=self.sent);
         }
         for other in BOXES.into_iter().filter(|it| *it != victim) {
             let machine = &self.machines[other];

@@ -73,6 +73,8 @@ named! {
         DefaultPolicy = "default-policy",
         /// `another-node` is the second target.
         TwoTargets = "two-targets",
+        /// The volumes have two copies.
+        Mirrored = "mirrored",
     }
 }
 

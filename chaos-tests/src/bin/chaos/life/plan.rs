@@ -141,6 +141,12 @@ impl Plan {
             .iter()
             .any(|it| self.has(*it));
         ensure!(!(self.has(P::Hub) && is_local), "a hub needs a file with volumes, and no tenant");
+        let cannot_fail_over =
+            [P::Workers, P::Folder, P::AbsoluteFolder].iter().any(|it| self.has(*it));
+        ensure!(
+            !(self.has(P::Mirrored) && cannot_fail_over),
+            "copies need three voters, and no folder"
+        );
         for step in &self.steps {
             ensure!(self.suits(step.action), "this site cannot take the step {step}");
         }

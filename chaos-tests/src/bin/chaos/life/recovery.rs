@@ -58,6 +58,9 @@ impl World {
         if self.plan.has(P::Hub) {
             self.await_release(desk).await?;
         }
+        if self.plan.has(P::Mirrored) {
+            self.await_copies(desk).await?;
+        }
         self.ledger.withdraw_consents();
         self.features.insert(Action::Heal.name());
 
@@ -155,6 +158,21 @@ impl World {
         .await
     }
 
+    /// Waits until each volume has a current secondary. A copy may pause for two minutes before it catches up.
+    pub(super) async fn await_copies(&mut self, desk: usize) -> Result<()> {
+        let count = database::volumes(&self.plan).len();
+        let is_whole =
+            |list: &str| list.lines().filter(|it| it.contains("(current)")).count() == count;
+        let mut waited = Ok(());
+        for _ in 0..3 {
+            waited = self.await_answer(desk, "swarm $N volume ls 2>&1", is_whole).await;
+            if waited.as_ref().err().and_then(Rule::of) != Some(Rule::NoRecovery) {
+                break;
+            }
+        }
+        waited
+    }
+
     /// A move or a restore outlives its command.
     async fn await_transfers(&mut self, desk: usize) -> Result<()> {
         for volume in database::volumes(&self.plan) {
@@ -179,6 +197,8 @@ impl World {
             self.ledger.allow(Consent::Loss);
         } else if command.contains("volume restore") {
             self.ledger.allow(Consent::Newest);
+        } else if command.contains("volume move --force") {
+            self.ledger.allow(Consent::Earlier);
         }
         let output = self.run(on, command).await?;
         Ok(output.code == 0 || self.accept_outdated(on, &output.stderr).await?)

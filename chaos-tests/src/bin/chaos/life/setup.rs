@@ -26,7 +26,8 @@ impl World {
         self.must(0, &format!("swarm init --advertise-addr {}", self.machines[0].address)).await?;
         self.must(0, &Pager::set_up()).await?;
         if self.plan.has(P::Tenant) {
-            let limits = format!("--quota storage=200m --allow port={PORT}");
+            let mib = if self.plan.has(P::Mirrored) { 400 } else { 200 };
+            let limits = format!("--quota storage={mib}m --allow port={PORT}");
             self.must(0, &format!("swarm namespace create shop {limits}")).await?;
         }
         if self.plan.has(P::AbsoluteFolder) {
@@ -43,6 +44,9 @@ impl World {
             self.join(number, 0).await?;
         }
         self.await_nodes(0).await?;
+        if self.plan.has(P::Mirrored) {
+            self.mirror().await?;
+        }
         if self.plan.has(P::Autolock) {
             self.insist(0, "swarm update --autolock peers --attended >>$S/keys").await?;
         }
@@ -50,6 +54,22 @@ impl World {
             self.must(HUB, "swarm backup now").await?;
         }
         self.protect(0).await
+    }
+
+    /// Converts the volumes. A Compose file does so with its next deploy.
+    async fn mirror(&mut self) -> Result<()> {
+        if self.plan.has(P::Compose) {
+            database::write_file(&self.plan, &self.shared(""), true)?;
+            self.must(self.deployer(0), &database::deploy(&self.plan, "mirrored")).await?;
+        } else {
+            for volume in database::volumes(&self.plan) {
+                let line = format!("swarm $N volume update --copies 2 --size 32m {volume}");
+                self.must(0, &line).await?;
+            }
+        }
+        self.await_copies(0).await?;
+        ensure!(self.serves(PATIENCE).await?, "the service does not start with its copies");
+        Ok(())
     }
 
     pub(super) async fn boot(&mut self, number: usize) -> Result<()> {

@@ -36,7 +36,7 @@ impl World {
         let was_calm = self.is_calm;
         self.is_calm &= is_harmless;
         if step.action.is_fault() {
-            self.inject(step).await?;
+            self.inject(step, was_calm).await?;
             // Only the link could have shown the restore that the machine of a dead daemon still runs.
             if self.is_restoring() && self.faults.contains(&(self.holder, A::KillDaemon)) {
                 self.turn_off_cut_holder()?;

@@ -4,6 +4,7 @@ mod docker;
 mod enrolment;
 mod firewalls;
 mod limits;
+mod mirrors;
 mod power;
 mod readme;
 mod resolvers;
@@ -22,7 +23,7 @@ pub(crate) struct Scenario {
     pub(crate) run: fn(&Trial<'_>) -> Result,
 }
 
-pub(crate) static ALL: [Scenario; 10] = [
+pub(crate) static ALL: [Scenario; 11] = [
     Scenario { name: "readme", about: "the installation on three machines", run: readme::run },
     Scenario { name: "limits", about: "cgroup v2, seccomp and AppArmor", run: limits::run },
     Scenario { name: "power", about: "shutdowns, reboots and a power cut", run: power::run },
@@ -36,6 +37,11 @@ pub(crate) static ALL: [Scenario; 10] = [
     },
     Scenario { name: "resolved", about: "port 53 and search domains", run: resolvers::resolved },
     Scenario { name: "shares", about: "volumes on NFS and CIFS", run: shares::run },
+    Scenario {
+        name: "mirrors",
+        about: "a mirrored volume with 512 MiB of memory",
+        run: mirrors::run,
+    },
     Scenario { name: "enrolment", about: "the first boot of a flashed box", run: enrolment::run },
 ];
 
