@@ -73,6 +73,7 @@ named! {
         DefaultPolicy = "default-policy",
         /// `another-node` is the second target.
         TwoTargets = "two-targets",
+        Plain = "plain",
         /// The volumes have two copies.
         Mirrored = "mirrored",
     }

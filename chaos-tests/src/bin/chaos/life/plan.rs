@@ -10,12 +10,13 @@ use swarm_chaos::sim::chance::Chance;
 use super::feature::{Action as A, Property as P, Victim};
 
 /// A site has one property of each group. The first is the simplest.
-const GROUPS: [&[P]; 5] = [
+const GROUPS: [&[P]; 6] = [
     &[P::ThreeManagers, P::Witness, P::Workers],
     &[P::OneVolume, P::TwoVolumes, P::Folder, P::AbsoluteFolder],
     TARGETS,
     &[P::CommandLine, P::Compose, P::Manifest],
     &[P::Alone, P::Hub],
+    &[P::Plain, P::Mirrored],
 ];
 const TARGETS: &[P] = &[P::ToShare, P::ToNode, P::ToDisks, P::ToS3];
 /// Number of attempts to draw a valid site.
