@@ -262,6 +262,8 @@ run_lives() {
     SWARM_BIN=target/release/swarm chaos life --shrink 0 --plan workers,one-volume,to-share,compose,hub/rotate-ca,heal,rotate-ca,heal,rotate-ca,heal,restore-hub
     # Backups and a drain meet volumes whose service is removed and deployed again.
     SWARM_BIN=target/release/swarm chaos life --shrink 0 --plan two-volumes,manifest,hub,backup-stop,slow-backups/clock-ahead+,recreate+,drain,restore-site
+    # The daemon is killed while it syncs a mirrored volume whose secondary is gone.
+    SWARM_BIN=target/release/swarm chaos life --shrink 0 --plan witness,mirrored/restore-earlier,restore-earlier+,kill-daemon
     SWARM_BIN=target/release/swarm chaos life --seed "$SEED" --lives "${SWARM_LIVES:-50}" --jobs 12 --shrink 0
 }
 

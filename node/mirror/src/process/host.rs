@@ -122,7 +122,7 @@ impl Host {
                 let removed = self.volumes.lock().remove(name);
                 removed.inspect(Volume::close);
             }
-            Action::BeginShutdown => self.all().iter().try_for_each(Volume::begin_shutdown)?,
+            Action::BeginShutdown => self.all().iter().for_each(Volume::begin_shutdown),
             Action::FinishShutdown => Volume::finish_shutdown(&self.all()),
             Action::Exit { is_forced } if is_forced || self.volumes.lock().is_empty() => {
                 std::process::exit(0)

@@ -28,6 +28,8 @@ pub(super) struct Board {
     promised: Duration,
     /// When this copy has last answered a pulse, or else learnt of the term.
     heard: Duration,
+    /// When the owner has last got the status.
+    pub(super) asked: Duration,
     /// When the device has last taken a write.
     pub(super) written: Duration,
     /// Whether this machine shuts down.
@@ -55,6 +57,7 @@ impl Board {
             // The primary of the first term succeeds nobody.
             promised: if is_first { Duration::ZERO } else { now() },
             heard: now(),
+            asked: now(),
             written: Duration::ZERO,
             is_leaving: false,
             is_primary_leaving: false,

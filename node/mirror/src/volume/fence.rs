@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::board::Board;
 use super::shared::Shared;
-use super::timing::now;
+use super::timing::{ABANDONED, now};
 
 /// How often the suspension is repeated, because programs may start.
 const REPEAT: Duration = Duration::from_millis(200);
@@ -31,15 +31,20 @@ pub(super) fn run(shared: &Shared, number: u64, users: &mut dyn Users) {
             return;
         }
         users.suspend();
+        let since = now();
         while !shared.wait(Some(REPEAT), |it| is_over(it) || is_served(it)) {
             let board = shared.board.lock();
             if board.is_closed {
                 break;
             }
-            // They would keep the machine waiting for their whole grace period.
-            let are_doomed = board.is_leaving && board.device != Some(number);
+            let is_abandoned = now() > board.asked.max(since) + ABANDONED;
             drop(board);
-            if are_doomed { users.kill() } else { users.suspend() }
+            users.suspend();
+            if is_abandoned {
+                // Only an owner can drop a secondary. A killed one that hangs in a flush keeps the next one out.
+                shared.with_core(|core| (core.device == Some(number)).then(|| core.end_device()));
+                users.kill();
+            }
         }
         users.resume();
     }

@@ -22,6 +22,7 @@ pub(crate) use self::handle::Handle;
 use self::shared::Shared;
 pub(crate) use self::shutdown::PRIMARY_WITHIN;
 pub use self::status::{Silence, Status};
+pub use self::timing::ABANDONED;
 pub(crate) use self::timing::SILENCE;
 use self::timing::{CHECKPOINT, now};
 use crate::error::Error;
@@ -71,7 +72,9 @@ impl Volume {
     /// The status, once it differs from `known`, or after `patience`.
     pub(crate) fn status(&self, known: Option<&Status>, patience: Duration) -> Status {
         self.0.wait(Some(patience), |it| Some(&it.status(now())) != known);
-        self.0.board.lock().status(now())
+        let mut board = self.0.board.lock();
+        board.asked = now();
+        board.status(now())
     }
 
     /// The keys of the other copies' nodes.
@@ -115,9 +118,8 @@ impl Volume {
     }
 
     /// Notes that the machine shuts down, until a daemon passes the next record.
-    pub(crate) fn begin_shutdown(&self) -> Result<(), Error> {
+    pub(crate) fn begin_shutdown(&self) {
         self.0.board.lock().is_leaving = true;
-        self.0.spawn("shutdown", shutdown::watch)
     }
 
     /// Closes all copies of a machine that shuts down, each after its last write.

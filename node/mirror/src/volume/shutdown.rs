@@ -3,24 +3,13 @@
 use std::time::Duration;
 
 use super::board::Board;
-use super::core::Core;
 use super::shared::Shared;
 use super::timing::{PULSE, SLOW, now};
 
-/// How long a copy waits for a peer that may be about to return, or to shut down too.
+/// How long a secondary waits to learn that its primary shuts down too.
 const PEER_WITHIN: Duration = Duration::from_secs(5);
 /// The time in which a primary stops its users and unmounts.
 pub(crate) const PRIMARY_WITHIN: Duration = Duration::from_secs(600);
-
-/// Ends the device if a secondary stays silent. Nothing could drop that one, and the users would hang in a flush.
-pub(super) fn watch(shared: &Shared) {
-    let is_stuck = |it: &Board| it.is_leaving && it.device.is_some() && !it.has_lease(now());
-    while shared.wait(None, |it| !it.is_leaving || is_stuck(it)) && shared.board.lock().is_leaving {
-        if !shared.wait(Some(PEER_WITHIN), |it| !is_stuck(it)) {
-            shared.with_core(Core::end_device);
-        }
-    }
-}
 
 /// Closes the primaries once they are unmounted, and then the secondaries once their primaries do not need them.
 pub(super) fn finish(copies: &[&Shared]) {

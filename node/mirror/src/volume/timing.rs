@@ -17,6 +17,8 @@ pub(super) const ABSENCE: Duration = Duration::from_secs(15);
 pub(super) const SLOW: Duration = Duration::from_secs(30);
 /// Flushes wait this long for the repair of a required secondary. It then catches up as one that is behind.
 pub(super) const CATCH_UP: Duration = Duration::from_secs(10);
+/// A device without a lease ends if its owner has not asked for the status for this long.
+pub const ABANDONED: Duration = Duration::from_secs(10);
 /// The interval of checkpoints while the volume is written.
 pub(super) const CHECKPOINT: Duration = Duration::from_secs(5);
 /// A session that times out before this age doubles the pause before the next one.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use swarm_mirror::process::{Client, Placement};
 use swarm_mirror::protocol::Proposal;
 use swarm_mirror::stream::{Peer, PublicKey};
-use swarm_mirror::volume::Status;
+use swarm_mirror::volume::{ABANDONED, Status};
 use swarm_model::id::ObjectId;
 use swarm_model::mirror::{CopyReport, MirrorStep};
 use swarm_model::view::View;
@@ -139,7 +139,8 @@ async fn follow(
             volume.node.holds.set_served(volume.id, false);
         }
         sleep(GATHER).await;
-        statuses.send_replace(on_thread(move || client.watch(Some(&known), WATCH)).await?);
+        let patience = if known.has_device && !known.has_lease { ABANDONED / 5 } else { WATCH };
+        statuses.send_replace(on_thread(move || client.watch(Some(&known), patience)).await?);
     }
 }
 
