@@ -55,6 +55,26 @@ async fn a_hub_of_0_12_and_then_its_site_are_upgraded_without_a_restart() -> Res
     sample.restores_volumes().await
 }
 
+#[test(needs(SAMPLE, RELEASED_0_12))]
+async fn a_wide_range_of_ports_waits_for_the_last_node_of_0_12() -> Result<()> {
+    let mut sample = Sample::boot(&V0_12, &RELEASED_0_12.path()).await?;
+    running_programs(&sample).await?;
+    let create = |name, last| {
+        let options = format!("--name {name} --stop-grace-period 0s -p 21000-{last}:21000-{last}");
+        format!(
+            "swarm service create {options} tiny:1 >&2 && swarm service rm {name} >&2 && echo true"
+        )
+    };
+    sample.upgrade(0).await?;
+    sample.answers(&create("narrow", 21009), &true.into()).await?;
+    let refusal = sample.ask(&create("wide", 21099)).await.err().map(|it| it.to_string());
+    ensure!(refusal.as_ref().is_some_and(|it| it.contains("upgrade")), "{refusal:?}");
+    for number in 1..NODES {
+        sample.upgrade(number).await?;
+    }
+    sample.answers(&create("wide", 21099), &true.into()).await
+}
+
 #[test(needs(SAMPLE, CURL, RELEASED_0_12))]
 async fn a_site_of_0_12_is_upgraded_before_its_hub_without_a_restart() -> Result<()> {
     let mut sample = Sample::boot(&V0_12, &RELEASED_0_12.path()).await?;
