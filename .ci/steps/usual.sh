@@ -114,26 +114,3 @@ install_dashboard_tools() {
     programs
     npm --prefix node/dashboard ci --ignore-scripts --loglevel error
 }
-
-# Short runs of the scenarios with power cuts of real daemons, and three short lives of a site. Scenarios with time limits need
-# an optimised build.
-run_chaos() {
-    needs
-    programs
-    local scenario
-    for scenario in 29 30; do
-        chaos run "$scenario" --short --seed "$SEED"
-    done
-    chaos life --seed 1 --lives 3 --jobs 3 --steps 6 --shrink 0 --without to-s3,absolute-folder
-}
-# Runs the chaos program, up to three times if a run is not meaningful (status 3: the load was too low).
-chaos() {
-    local status try
-    for try in 1 2 3; do
-        status=0
-        SWARM_BIN=${SWARM_BIN:-target/debug/swarm} target/debug/chaos "$@" || status=$?
-        ((status == 3)) || break
-        say "attempt $try was not meaningful"
-    done
-    ((status == 0)) || fail "chaos $*: exit status $status"
-}
