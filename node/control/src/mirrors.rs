@@ -88,7 +88,7 @@ impl Copies<'_> {
         let sets = earlier.filter_map(|id| Some((id, view.copy_set(id)?)));
         let first = sets.filter(|(_, it)| it.primary() == set.primary()).min_by_key(|(id, _)| *id);
         let nodes = first.into_iter().flat_map(|(_, it)| it.secondaries());
-        nodes.filter(|it| self.mirror.spec.is_on() && is_up(view, *it)).collect()
+        nodes.filter(|it| self.mirror.spec.is_on() && self.counts(*it)).collect()
     }
 
     fn removal(&self) -> Option<NodeId> {
@@ -124,7 +124,8 @@ impl Copies<'_> {
         } else if counted >= self.wanted() {
             let shared = self.shared_nodes();
             let is_apart = !shared.iter().any(|it| set.holders.contains_key(it));
-            return shared.into_iter().find(|it| is_apart && is_free(it) && self.counts(*it));
+            let is_active = |id: &NodeId| view.nodes.get(id).is_some_and(|it| it.takes_tasks());
+            return shared.into_iter().find(|it| is_apart && is_free(it) && is_active(it));
         }
         let load = |id: NodeId| {
             let sets = view.mirrors.values().filter_map(|it| it.set.as_ref());
