@@ -63,6 +63,9 @@ pub(crate) fn copies(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<u8> 
 /// Warns about the parameters of a class that have no effect.
 pub(crate) fn check_parameters(class: &Cursor<'_>) {
     let (at, is_mirror) = (class.get("parameters"), class.get("provisioner").str() == MIRROR);
+    if is_mirror && at.map().get("copies").is_some_and(|it| !matches!(&**it, "2" | "3")) {
+        at.refuse("copies must be 2 or 3");
+    }
     if at.map().keys().any(|it| !(is_mirror && it == "copies")) {
         at.warn("each volume is a directory of a node, or has the `copies` of swarm/mirror");
     }

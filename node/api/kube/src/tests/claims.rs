@@ -335,3 +335,10 @@ fn only_the_mirror_takes_a_parameter() {
         assert_eq!(apply(&mut State::default(), &text).warnings.len(), count, "{provisioner}");
     }
 }
+
+#[test]
+fn a_class_with_a_wrong_number_of_copies_is_refused() {
+    let text = "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: many}, \
+        provisioner: swarm/mirror, parameters: {copies: five}}";
+    assert!(change(&mut State::default(), &patient(text)).is_err_and(|it| it.contains("2 or 3")));
+}
