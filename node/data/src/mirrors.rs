@@ -184,7 +184,11 @@ fn lacks_copy(view: &View, set: &CopySet) -> String {
 fn stranded(view: &View, volume: ObjectId, set: &CopySet) -> String {
     let place = host(view, set.primary());
     let has_data = |node: &NodeId| is_up(view, *node) && set.holders[node].was_filled;
+    let is_removed = !view.nodes.contains_key(&set.primary());
     let Some(node) = set.secondaries().filter(has_data).max_by_key(|it| set.is_current(*it)) else {
+        if is_removed {
+            return "its primary was removed, and no other copy is up: start one, or restore a backup".to_owned();
+        }
         return format!(
             "its primary on {place} is down, and no other copy is up: start one of them"
         );
@@ -198,12 +202,15 @@ fn stranded(view: &View, volume: ObjectId, set: &CopySet) -> String {
     if set.is_current(node) && view.nodes.get(&node).is_some_and(|it| !it.takes_tasks()) {
         return format!("its primary on {place} is down, and {why}: make that node active");
     }
-    format!(
-        "its primary on {place} is down, and {why}: start {place}, or turn it off and give up the writes \
-         that only it has with `{swarm} volume move --force --to {} {}`",
+    let force = format!(
+        "give up the writes that only it has with `{swarm} volume move --force --to {} {}`",
         host(view, node),
         name(view, volume)
-    )
+    );
+    if is_removed {
+        return format!("its primary was removed, and {why}: {force}");
+    }
+    format!("its primary on {place} is down, and {why}: start {place}, or turn it off and {force}")
 }
 
 /// The volumes that a person forces to `node` together with `volume`.

@@ -143,3 +143,24 @@ async fn copies_count_against_the_quota_of_a_tenant() -> Result<()> {
     site.until("swarm -n guest volume ls | grep current").await?;
     site.refuses("swarm -n guest volume update --size 200m data", "storage quota").await
 }
+
+#[test(needs(SLOW_BOXES))]
+async fn a_move_fails_no_backup_and_status_prefers_a_current_copy_to_one() -> Result<()> {
+    let (mut site, first, second) = Site::start().await?;
+    site.run("echo sesame >password").await?;
+    site.run("swarm volume update data --backup-to another-node --backup-password-file password")
+        .await?;
+    site.until("swarm volume backup now data").await?;
+    site.run(&format!("swarm volume move data --to box{second}; swarm volume backup now data"))
+        .await?;
+    site.run(&format!("! grep 'directory is missing' n{second}.log")).await?;
+
+    site.mirrored("data", 2).await?;
+    site.run(&format!("swarm node update --availability drain box{first}")).await?;
+    site.cut_power(&[second])?;
+    let status = site
+        .until("swarm status >said 2>&1 || true; grep -q 'make that node active' said; cat said")
+        .await?;
+    assert!(!status.contains("volume restore"), "{status}");
+    Ok(())
+}

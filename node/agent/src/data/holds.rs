@@ -72,7 +72,7 @@ impl Holds {
     ///
     /// # Cancel safety
     /// Safe.
-    pub(crate) async fn served(&self, volume: ObjectId) {
+    pub async fn served(&self, volume: ObjectId) {
         drop(self.0.subscribe().wait_for(|state| state.served.contains(&volume)).await);
     }
 

@@ -125,3 +125,12 @@ fn a_volume_whose_copies_were_all_set_aside_is_not_called_converting() {
     view.nodes.remove(&node(1));
     assert!(problem(&view, VOLUME).unwrap().contains("no copy is known to be current"));
 }
+
+#[test]
+fn nobody_is_told_to_start_a_removed_primary() {
+    let mut view = view(&[(1, 1)]);
+    mirror(&mut view, VOLUME, &[(2, Behind)]);
+    view.nodes.remove(&node(1));
+    let said = problem(&view, VOLUME).unwrap();
+    assert!(said.contains("volume move --force") && !said.contains("start"), "{said}");
+}

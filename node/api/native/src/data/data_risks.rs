@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use swarm_control::backups::standing;
 use swarm_data::data_set::DataSet;
-use swarm_data::holders::{self, host, is_in_transfer, is_lost};
-use swarm_data::{defaults, folders, volume_users};
+use swarm_data::holders::{self, host, is_in_transfer, is_lost, is_up};
+use swarm_data::{defaults, folders, mirrors, volume_users};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
+use swarm_model::mirror::CopySet;
 use swarm_model::view::View;
 
 use crate::types::{Risk, RiskKind};
@@ -37,6 +38,15 @@ fn risk(subject: &str, message: String) -> Risk {
 fn stranded(view: &View, id: ObjectId, node: NodeId) -> Option<String> {
     let title = holders::title(view, id);
     view.nodes.get(&node).and(holders::namespace(view, id))?;
+    // A backup would give up writes that another copy has.
+    let has_writes =
+        |it: &&CopySet| it.secondaries().any(|own| it.is_current(own) && is_up(view, own));
+    if view.copy_set(id).filter(has_writes).is_some() {
+        return Some(format!(
+            "{title}: {}",
+            mirrors::problem(view, id).filter(|_| is_lost(view, node))?
+        ));
+    }
     let (set, place) = (DataSet::of(view, id, node), host(view, node));
     let can_return = is_lost(view, node)
         && set.is_protected()

@@ -54,7 +54,9 @@ fn of_problem(problem: &AlertProblem) -> Option<Risk> {
     } else if *rule == AlertRule::StaysLocked {
         (RiskKind::StaysLocked, "autolock".to_owned(), format!("{cause}: see `swarm autolock`"))
     } else if *rule == AlertRule::NoFailover && caused_by.is_none() {
-        (RiskKind::UnkeptData, name.clone(), cause.clone())
+        let subject =
+            if problem.part == "copies" { format!("volume {name}: ") } else { String::new() };
+        (RiskKind::UnkeptData, name.clone(), subject + cause)
     } else if *rule == AlertRule::DataDiverged {
         (RiskKind::UnkeptData, name.clone(), format!("{cause}: {next_step}"))
     } else {
