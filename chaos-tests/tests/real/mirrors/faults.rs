@@ -68,13 +68,12 @@ async fn a_box_that_is_cut_off_freezes_its_writer_before_the_next_one_starts() -
 async fn no_flush_hangs_without_a_daemon_and_a_secondary() -> Result<()> {
     let (mut site, primary, other) = Site::start().await?;
     let mounts = swarm_volumes::mount_points::directory(&site.cluster.node(primary).dir);
+    let flush =
+        format!("dd if=/dev/zero count=1 conv=fsync of=$(echo {}/*.mirror)/file", mounts.display());
+    site.on(primary, &flush).await?;
     site.cluster.node(primary).kill()?;
     site.cut_power(&[other])?;
-    let flush = format!(
-        "! dd if=/dev/zero count=1 conv=fsync of=$(echo {}/*.mirror)/file",
-        mounts.display()
-    );
-    site.on(primary, &flush).await?;
+    site.on(primary, &format!("! {flush}")).await?;
     site.cluster.node(primary).restart()?;
     site.verify().await
 }
