@@ -80,6 +80,11 @@ impl StatusTable {
         self.lock().restarts.insert(task, (restarts, reached));
     }
 
+    /// Notes that the cluster has recorded `task` as running, so that its next start counts as a restart.
+    pub(crate) fn note_earlier_run(&self, task: TaskId) {
+        self.lock().restarts.entry(task).or_default().1 = ObservedState::Running;
+    }
+
     /// Sets how `task` is stopped when the leader requests its shutdown. The setting is only kept in memory.
     pub fn set_stop(&self, task: TaskId, stop: Stop) {
         let mut inner = self.lock();

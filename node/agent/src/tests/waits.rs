@@ -48,6 +48,29 @@ async fn a_task_waits_for_its_node_and_uses_up_no_attempt() {
 }
 
 #[test(paused)]
+async fn a_restored_cluster_learns_that_a_task_of_its_backup_waits() {
+    let machine = Machine::new();
+    machine.runtime.program("web", Behaviour::Rejected(not_ready()));
+    let mut daemon = machine.boot().await;
+    daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
+    // The replica arrives after the assignment.
+    sleep(MINUTE).await;
+    let mut recorded = swarm_model::fuzz::assigned::task(1, "web");
+    recorded.status.state = ObservedState::Running;
+    machine.views.send_modify(|view| Arc::make_mut(view).put_task(recorded));
+    sleep(2 * MINUTE).await;
+    let waits = daemon.board.status(id(1)).expect("a status");
+    assert!(
+        Some(waits.state) == RUNNING && !waits.runs() && waits.error.contains("data plane"),
+        "{waits:?}"
+    );
+
+    machine.runtime.program("web", Behaviour::Runs);
+    sleep(2 * MINUTE).await;
+    assert!(daemon.board.status(id(1)).is_some_and(|it| it.runs()));
+}
+
+#[test(paused)]
 async fn after_a_reboot_the_leader_learns_that_a_task_waits() {
     let machine = runs_two_without_a_daemon().await;
     let mut recorded = swarm_model::fuzz::assigned::task(1, "web");
