@@ -11,7 +11,7 @@ use swarm_data::mirrors::has_successor;
 use swarm_mirror::protocol::Input;
 use swarm_model::command::Op;
 use swarm_model::id::ObjectId;
-use swarm_model::mirror::MirrorSpec;
+use swarm_model::mirror::{Arrangement, MirrorEdit, MirrorSpec};
 use swarm_model::node::{Availability, NodeSpec};
 use swarm_model::transfer::TransferEdit;
 use swarm_model::units::Bytes;
@@ -154,6 +154,7 @@ impl Site {
             let (fresh, now) = (ObjectId::draw(&mut self.world.chance), self.world.now());
             if let Some(op) = swarm_control::mirrors::next(&self.world.view, *volume, fresh, now) {
                 self.world.note(LEADER, &format!("{op:?}"));
+                assert!(!self.burdens_a_drained_node(&op), "{op:?}");
                 self.world.commit(op);
             }
         }
@@ -177,6 +178,14 @@ impl Site {
                 self.drive(host);
             }
         }
+    }
+
+    /// Whether `op` gives a copy to a node that takes no tasks, and is not the target of a move.
+    fn burdens_a_drained_node(&self, op: &Op) -> bool {
+        let Op::Mirror(edit) = op else { return false };
+        let MirrorEdit::Arrange(_, _, Arrangement::Add(node)) = **edit else { return false };
+        let view = &self.world.view;
+        !view.nodes[&node].takes_tasks() && view.transfers.values().all(|it| it.to != node)
     }
 
     /// The database appends one row at a time. There is no lease, so it goes on after its node is replaced.

@@ -12,6 +12,7 @@ extern crate swarm_testing;
 mod checks;
 mod judge;
 mod machine;
+mod marks;
 mod model;
 mod planted;
 mod simulation;
