@@ -34,6 +34,7 @@ use crate::assembly::{Parts, assemble};
 use crate::autolock::{self, Lock};
 use crate::config::{self, NodeConfig};
 use crate::daemon::{DaemonError, Ended};
+use crate::data::mirrors;
 use crate::disk::{self, RESERVE_BYTES, reserve};
 use crate::features::Features;
 use crate::keys::{self, KeyRing};
@@ -90,7 +91,7 @@ pub(crate) async fn live(
         return Err(DaemonError::MixedUp { dir });
     }
     if epoch::fence(&dir)?.is_some() {
-        end_tasks(&dir).await;
+        end_tasks_and_mirrors(&dir).await;
     }
     let given = Given { dir: &dir, offers, upgrader, frontend, config, identity, read_only };
     // The parts of the node outlive its tasks, because a pull that is still running needs them.
@@ -115,21 +116,28 @@ pub(crate) async fn live(
     ended
 }
 
+/// Ends the tasks of a node that takes no part in its cluster, and then unmounts their mirrored volumes.
+async fn end_tasks_and_mirrors(dir: &Path) {
+    let (before, after) = (dir.to_owned(), dir.to_owned());
+    Blocking::Threads.run(move || mirrors::begin_shutdown(&before)).await;
+    end_tasks(dir).await;
+    if let Err(error) = Blocking::Threads.run(move || mirrors::finish_shutdown(&after)).await {
+        tracing::warn!(error, "cannot unmount a volume in order");
+    }
+}
+
 /// Stops all tasks of a node that is no longer a member, and erases the node from its data directory.
 pub(crate) async fn clean_up(dir: &Path, disposal: Disposal) -> Result<Ended, DaemonError> {
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
     if let Err(error) = directory_lock::begin_erasing(&dir) {
         tracing::warn!(%error, "cannot record that the node is being erased");
     }
-    let mirrors = dir.clone();
-    Blocking::Threads.run(move || crate::data::mirrors::begin_shutdown(&mirrors)).await;
-    end_tasks(&dir).await;
+    end_tasks_and_mirrors(&dir).await;
     // A killed daemon leaves its build containers behind.
     for builds in swarm_distribution::build_dirs(&dir) {
         end_tasks(&builds).await;
     }
-    let (mirrors, routes, networks) = (dir.clone(), dir.clone(), dir.clone());
-    Blocking::Threads.run(move || crate::data::mirrors::finish_shutdown(&mirrors)).await;
+    let (routes, networks) = (dir.clone(), dir.clone());
     swarm_agent::data::volume_mounts::clean_up(&dir).await;
     Blocking::Threads.run(move || crate::ingress::end(&routes)).await;
     Blocking::Threads.run(move || network::clean_up(&networks)).await;
@@ -242,7 +250,7 @@ fn support_tasks(
             core.tasks
                 .spawn("networks", network::run(all.overlay.clone(), listen, frontend.traffic()));
             core.tasks.spawn("routes", crate::ingress::run(all.overlay.clone()));
-            core.tasks.spawn("mirrors", crate::data::mirrors::run(all.worker.clone(), listen));
+            core.tasks.spawn("mirrors", mirrors::run(all.worker.clone(), listen));
         }
         core.tasks.spawn("node addresses", network::node_addresses::run(all.overlay.clone()));
         core.tasks.spawn("proxy", proxy::run(all.proxying.clone(), listen));

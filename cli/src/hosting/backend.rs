@@ -299,7 +299,7 @@ async fn shut_down_tasks(data_dir: &Path) {
 /// Stops all tasks of a stopped node. The node's next daemon starts the tasks again.
 ///
 /// # Errors
-/// When the node's daemon is running, or a task cannot be stopped.
+/// When the node's daemon is running, a task cannot be stopped, or a mirrored volume loses unsynced writes.
 pub(crate) async fn stop_for_now(data_dir: &Path) -> Result<(), Failure> {
     check_stopped(data_dir, "its tasks").await?;
     stop_tasks_and_data_plane(data_dir).await
@@ -321,10 +321,10 @@ async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
     let end = move || {
         swarm_node::ingress::end(&dir);
         swarm_node::network::end_data_plane(&dir);
-        swarm_node::data::mirrors::finish_shutdown(&dir);
+        swarm_node::data::mirrors::finish_shutdown(&dir)
     };
-    Blocking::Threads.run(end).await;
-    stopped
+    let unmounted = Blocking::Threads.run(end).await;
+    stopped.and(unmounted.map_err(Failure::failed))
 }
 
 /// The runtime for the tasks of a data directory whose daemon has stopped.

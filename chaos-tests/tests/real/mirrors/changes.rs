@@ -1,7 +1,8 @@
 //! The commands that create, convert, grow, move and restore a mirrored volume.
 
-use anyhow::Result;
-use swarm_chaos::real::Boxes;
+use anyhow::{Context as _, Result};
+use rustix::process::Signal;
+use swarm_chaos::real::{Boxes, processes};
 
 use super::{BOXES, CREATE, SLOW_BOXES, Site};
 use crate::pages::{commands, page};
@@ -163,4 +164,45 @@ async fn a_move_fails_no_backup_and_status_prefers_a_current_copy_to_one() -> Re
         .await?;
     assert!(!status.contains("volume restore"), "{status}");
     Ok(())
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn idle_primaries_take_little_memory() -> Result<()> {
+    let site = Site::empty(2).await?;
+    let mounts = String::from_iter((0..6).map(|it| format!("-v data{it}:/data{it} ")));
+    site.run(&format!(
+        "for it in 0 1 2 3 4 5; do swarm volume create --copies 2 --size 32m data$it; done
+        swarm service create --name db --monitor 0s {mounts} app:1 sleep 1000"
+    ))
+    .await?;
+    let process = site.mirror_process(site.mirrored("data5", 2).await?)?.context("no process")?;
+    let own = processes::usage(process)?.own;
+    assert!(own < 12 << 20, "{own} bytes");
+    Ok(())
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn a_snapshot_and_an_export_wait_for_the_mount() -> Result<()> {
+    let (mut site, primary, other) = Site::start().await?;
+    let mounts = swarm_volumes::mount_points::directory(&site.cluster.nodes()[primary].dir);
+    // The next process serves only once it has dropped the silent secondary.
+    site.cut_power(&[other])?;
+    processes::signal(site.mirror_process(primary)?.context("no process")?, Signal::KILL)?;
+    site.until(&format!("! grep -F {} /proc/mounts", mounts.display())).await?;
+    let export = "swarm volume export data -o data.tar; tar -tf data.tar ./log";
+    tokio::try_join!(site.run("swarm volume snapshot data"), site.run(export)).map(drop)
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn a_box_that_leaves_keeps_no_mount_and_no_process() -> Result<()> {
+    let site = Site::with_writer(3, CREATE).await?;
+    let primary = site.mirrored("data", 2).await?;
+    site.writes().await?;
+    let mounts = swarm_volumes::mount_points::directory(&site.cluster.nodes()[primary].dir);
+    let is_mounted = format!("grep -F {} /proc/mounts", mounts.display());
+    site.run(&is_mounted).await?;
+    site.on(primary, "swarm leave --force").await?;
+    site.until(&format!("! {is_mounted}")).await?;
+    assert_eq!(site.mirror_process(primary)?, None);
+    site.writes().await
 }

@@ -197,7 +197,38 @@ async fn a_shutdown_keeps_unsynced_writes_and_does_not_hang_without_a_secondary(
 
     let primary = site.mirrored("data", 2).await?;
     site.cut_power(&[1 - primary, 2])?;
-    shut_down(&mut site, &[primary]).await?;
+    let error = shut_down(&mut site, &[primary]).await.expect_err("it has lost writes");
+    assert!(error.to_string().contains("keeps only its synced writes"), "{error}");
+    assert_eq!(site.mirror_process(primary)?, None);
+    site.cut_power(&[primary])?;
     site.boot(&[0, 1, 2]).await?;
     site.until(stops).await.map(drop)
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn after_a_restore_of_the_cluster_a_person_chooses_the_copy_of_a_worker() -> Result<()> {
+    let mut site = Site::empty(3).await?;
+    let create = "swarm service create --name db --monitor 0s -v data:/data -v $PWD/acks:/acks app:1 /bin/app";
+    site.run(&format!("swarm node update --availability drain box0; {CREATE}; {create}")).await?;
+    let first = site.mirrored("data", 2).await?;
+    site.until("swarm node demote box1").await?;
+    site.until("swarm node demote box2").await?;
+    site.run("echo sesame >password; swarm backup create --password-file password saved").await?;
+    // The backup names another primary than the last one.
+    site.run(&format!("swarm volume move data --to box{}", 3 - first)).await?;
+    site.verify().await?;
+
+    site.cluster.node(0).lose_machine()?;
+    site.run("find n0 -mindepth 1 -delete").await?;
+    let [password, saved] =
+        ["password", "saved"].map(|it| site.cluster.scratch().join(it).display().to_string());
+    let restore = ["backup", "restore", "--foreground", "--password-file", &password, &saved];
+    site.cluster.node(0).spawn(&restore)?;
+    site.until("swarm volume ls 2>&1 | grep 'no copy is known to be current'").await?;
+    let list = "swarm volume backups data | grep diverged-";
+    site.until(&format!("(($({list} | wc -l) == 2))")).await?;
+    let name = format!("$({list} | grep box{} | grep -o 'diverged-[a-z0-9]*')", 3 - first);
+    site.run(&format!("swarm volume restore data --from {name}")).await?;
+    site.until("swarm volume ls | grep '(primary), .* (current)'").await?;
+    site.verify().await
 }

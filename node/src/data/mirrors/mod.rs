@@ -13,15 +13,27 @@ mod upkeep;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use swarm_model::id::ObjectId;
 
 use self::part::{Mirrors, Volume};
 #[cfg(feature = "testing")]
 pub use self::process::end;
 pub use self::process::{begin_shutdown, finish_shutdown, run_if_asked};
 use crate::worker::Worker;
+
+/// The time in which a new primary mounts its volume.
+const MOUNT_WITHIN: Duration = Duration::from_secs(15);
+
+/// Lets a reader of a volume's files wait until this node has mounted it, if it has just become the primary.
+pub(crate) async fn await_mount(worker: &Worker, volume: ObjectId) {
+    if worker.consensus.view().copy_set(volume).is_some_and(|it| it.primary() == worker.id) {
+        drop(tokio::time::timeout(MOUNT_WITHIN, worker.holds.served(volume)).await);
+    }
+}
 
 /// Runs until the node stops. The process and the mounts stay. `listen` is the address of the mesh.
 pub(crate) async fn run(worker: Arc<Worker>, listen: SocketAddr) {

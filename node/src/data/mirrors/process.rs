@@ -17,6 +17,7 @@ use swarm_mirror::volume::Users;
 use swarm_model::id::ObjectId;
 use swarm_net::ca::SealKey;
 use swarm_runtime::VolumeUsers;
+use swarm_runtime::process::allocator::Allocator;
 use swarm_volumes::mount_points;
 
 use super::part::{Failure, Mirrors};
@@ -78,18 +79,22 @@ pub fn begin_shutdown(data_dir: &Path) {
 }
 
 /// Unmounts the volumes of a node whose tasks have ended, and ends the process. Blocking.
-pub fn finish_shutdown(data_dir: &Path) {
+///
+/// # Errors
+/// When a volume could not write its cache. All are unmounted nevertheless.
+pub fn finish_shutdown(data_dir: &Path) -> Result<(), String> {
+    let unmount = |at: PathBuf| {
+        let synced = device::sync(&at);
+        device::detach(&at);
+        synced.map_err(|it| {
+            format!("a mirrored volume keeps only its synced writes: {}", it.in_full())
+        })
+    };
     std::thread::scope(|scope| {
-        for at in mounts(data_dir) {
-            scope.spawn(move || {
-                if let Err(error) = device::sync(&at) {
-                    tracing::warn!(error = error.in_full(), "a volume has only its synced writes");
-                }
-                device::detach(&at);
-            });
-        }
+        let threads = Vec::from_iter(mounts(data_dir).map(|at| scope.spawn(move || unmount(at))));
         Client::new(&socket(data_dir), "").finish_shutdown();
-    });
+        threads.into_iter().try_for_each(|it| it.join().expect("a panic ends the process"))
+    })
 }
 
 fn mounts(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
@@ -125,6 +130,8 @@ fn serve(data_dir: PathBuf) -> io::Result<()> {
     // The terminal of a daemon in the foreground must not end it.
     rustix::process::setsid().ok();
     rustix::thread::set_name(c"volume-mirror").ok();
+    // Each device has a buffer of 16 MiB, of which it touches little. Reused memory would be zeroed in full.
+    Allocator::return_large_blocks();
     let daemon = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let settings = serde_json::from_reader(io::BufReader::new(&daemon))?;
     let users = move |name: &str| -> Box<dyn Users> {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use futures::future::{join_all, select_all};
 use swarm_data::copies::Ancestor;
@@ -19,11 +18,9 @@ use super::progress::{Outcome, record};
 use super::source::Source;
 use super::{keys, snapshot};
 use crate::data::live_files::LiveFiles;
+use crate::data::mirrors::await_mount;
 use crate::data::part::Custody;
 use crate::worker::Worker;
-
-/// How long a run waits for a new primary to mount its volume.
-const MOUNT_WITHIN: Duration = Duration::from_secs(15);
 
 type Results = BTreeMap<ObjectId, Outcome>;
 /// The backups, by the positions of their jobs.
@@ -69,9 +66,7 @@ async fn run(custody: &Arc<Custody>, ids: &[ObjectId], occasion: Occasion) -> Re
             results.entry(id).or_default().failures.push(super::access::OFF.to_owned());
             continue;
         };
-        if custody.consensus.view().copy_set(id).is_some() {
-            drop(tokio::time::timeout(MOUNT_WITHIN, custody.holds.served(id)).await);
-        }
+        await_mount(custody, id).await;
         let node = custody.clone();
         if plan.policy.folder().is_some()
             && let Err(why) = custody.work.run(move || LiveFiles::of(&node, id).map(drop)).await
