@@ -59,7 +59,8 @@ impl Boxes {
         Ok(this)
     }
 
-    fn enter(&self, machine: usize) -> String {
+    /// The option of `nsenter` for a machine.
+    pub fn enter(&self, machine: usize) -> String {
         format!("--net=/run/netns/{}", self.site.network(&machine.to_string()))
     }
 

@@ -85,6 +85,7 @@ mod no_quorum;
 mod on_machine;
 mod opentofu;
 mod operations;
+mod other_version;
 mod pages;
 mod partitions;
 mod pebble;

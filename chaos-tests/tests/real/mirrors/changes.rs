@@ -5,6 +5,7 @@ use rustix::process::Signal;
 use swarm_chaos::real::{Boxes, processes};
 
 use super::{BOXES, CREATE, SLOW_BOXES, Site};
+use crate::other_version::{other_version, restart_as};
 use crate::pages::{commands, page};
 
 #[test(needs(BOXES))]
@@ -205,4 +206,20 @@ async fn a_box_that_leaves_keeps_no_mount_and_no_process() -> Result<()> {
     site.until(&format!("! {is_mounted}")).await?;
     assert_eq!(site.mirror_process(primary)?, None);
     site.writes().await
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn an_upgrade_of_all_daemons_interrupts_no_write() -> Result<()> {
+    let (mut site, primary, other) = Site::start().await?;
+    let next = other_version(site.cluster.scratch())?;
+    for machine in [2, other, primary] {
+        let enter = site.enter(machine);
+        restart_as(site.cluster.node(machine), &enter, &next).await?;
+        assert_eq!(site.mirrored("data", 2).await?, primary);
+        site.verify().await?;
+    }
+    // The writer numbers its attempts, and logs those that succeed.
+    site.run("awk -F- '$NF != NR { print; exit 1 }' acks/log").await?;
+    assert_eq!(site.runs().await?, 1);
+    Ok(())
 }

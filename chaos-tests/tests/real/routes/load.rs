@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::{Storefront, swarm, wait_until};
+use swarm_chaos::real::{Storefront, wait_until};
 use swarm_model::node::Role;
 use swarm_testing::needs::KUBERNETES_TOOLS;
 use tokio::process::Command;
@@ -12,6 +12,7 @@ use tokio::process::Command;
 use super::outages::{NODES, three};
 use super::{HOST, curl, curl_command, gets, proxies};
 use crate::on_machine::output;
+use crate::other_version::{other_version, restart_as};
 use crate::pebble::{self, TOOLS};
 use crate::support::LONG;
 
@@ -42,23 +43,12 @@ async fn load((mut curl, mark): (Command, &str), is_done: &Cell<bool>) -> Result
 
 /// Restarts each daemon with a copy of the program that has another version, and waits for its new proxy.
 async fn upgrade(shop: &mut Storefront) -> Result<()> {
-    let (version, mut program) = (env!("CARGO_PKG_VERSION").as_bytes(), fs::read(swarm()?)?);
-    let places = program.windows(version.len()).enumerate().filter(|it| it.1 == version);
-    for last in Vec::from_iter(places.map(|it| it.0 + version.len() - 1)) {
-        program[last] ^= 1;
-    }
-    let next = shop.cluster.scratch().join("swarm");
-    swarm_testing::write_program(&next, program)?;
+    let next = other_version(shop.cluster.scratch())?;
     for number in 0..NODES.len() {
         let old = proxies(shop, number)?[0].pid;
-        let enter = format!("--net=/run/netns/{}", shop.site.network(&number.to_string()));
-        let words =
-            ["nsenter", &enter, "sh", "-c", r#"shift; exec "$0" "$@""#, &next.to_string_lossy()];
-        let node = shop.cluster.node(number);
-        node.wrap(words.map(str::to_owned).into());
-        node.stop().await?;
-        node.restart()?;
-        node.serving().await?;
+        let network = shop.site.network(&number.to_string());
+        restart_as(shop.cluster.node(number), &format!("--net=/run/netns/{network}"), &next)
+            .await?;
         wait_until("a new proxy has replaced the old one", LONG, async || {
             matches!(&proxies(shop, number).ok()?[..], [one] if one.pid != old).then_some(())
         })
