@@ -262,10 +262,10 @@ impl Agent {
 
     /// Posts and logs why a task without an actor waits, unless that reason is already posted.
     fn announce_wait(&self, task: TaskId, awaited: Awaited, why: &str) {
-        let Options { board, clock, .. } = &self.options;
+        let Options { board, clock, views, .. } = &self.options;
         if board.status(task).is_none_or(|status| status.error != why) {
             tracing::warn!(task_id = %task, why, "the task waits for this node");
-            board.post(task, awaited.status(clock.now(), why.to_owned()));
+            board.post_wait(task, awaited.status(clock.now(), why.to_owned()), &views.peek());
         }
     }
 

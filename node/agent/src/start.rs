@@ -97,23 +97,13 @@ impl TaskActor {
         if why != self.waited_for {
             tracing::warn!(task_id = %task, service = service_name, slot, why, "the task waits for this node");
         }
-        // A restored cluster assigns tasks that have ended since its backup. It would ignore an earlier state.
-        if self
-            .views
-            .peek()
-            .tasks
-            .get(task)
-            .is_some_and(|it| it.status.state == ObservedState::Running)
-        {
-            self.board.note_earlier_run(*task);
-        }
         let mut status = awaited.status(self.clock.now(), why.clone());
         if let Some(posted) = self.board.status(*task) {
             // A task that got as far as its start cannot go back to Preparing.
             status.state = posted.state.clamp(ObservedState::Preparing, ObservedState::Starting);
             status.since = posted.since;
         }
-        self.board.post(*task, status);
+        self.board.post_wait(*task, status, &self.views.peek());
         self.waited_for = why;
     }
 

@@ -80,9 +80,13 @@ impl StatusTable {
         self.lock().restarts.insert(task, (restarts, reached));
     }
 
-    /// Notes that the cluster has recorded `task` as running, so that its next start counts as a restart.
-    pub(crate) fn note_earlier_run(&self, task: TaskId) {
-        self.lock().restarts.entry(task).or_default().1 = ObservedState::Running;
+    /// Posts that `task` waits. A restored cluster assigns tasks that have ended since its backup, and would
+    /// ignore an earlier state than the one in `view`.
+    pub(crate) fn post_wait(&self, task: TaskId, status: TaskStatus, view: &View) {
+        if view.tasks.get(&task).is_some_and(|it| it.status.state == ObservedState::Running) {
+            self.lock().restarts.entry(task).or_default().1 = ObservedState::Running;
+        }
+        self.post(task, status);
     }
 
     /// Sets how `task` is stopped when the leader requests its shutdown. The setting is only kept in memory.
