@@ -70,3 +70,29 @@ async fn a_stateful_set_fails_over() -> Result<()> {
     site.cut_power(&[primary])?;
     site.verify_in(&site.run("swarm service ls --stale -q").await?).await
 }
+
+#[test(needs(SLOW_BOXES))]
+async fn a_claim_shows_the_size_of_its_copies_after_a_smaller_request() -> Result<()> {
+    let site = Site::empty(2).await?;
+    let apply = |size| {
+        let spec =
+            format!("{{storageClassName: mirrored, resources: {{requests: {{storage: {size}}}}}}}");
+        let claim = format!(
+            "{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: data}}, spec: {spec}}}"
+        );
+        format!("echo '{claim}' | swarm apply -f -")
+    };
+    site.run(&apply("64Mi")).await?;
+    site.run("mkdir files; tar -C files -cf files.tar .; swarm volume import data files.tar")
+        .await?;
+    site.mirrored("data", 2).await?;
+    site.run(&apply("32Mi")).await?;
+    site.run("swarm kubeconfig >config").await?;
+    for kind in ["persistentvolumeclaims", "persistentvolumes"] {
+        let list = site
+            .run(&format!("curl -sf --unix-socket n0/kube.sock localhost/api/v1/{kind}"))
+            .await?;
+        assert!(list.contains(r#""capacity":{"storage":"64Mi"}"#), "{list}");
+    }
+    Ok(())
+}

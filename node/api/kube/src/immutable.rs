@@ -4,9 +4,8 @@ use serde_json::{Value as Json, json};
 
 use crate::cursor::Cursor;
 use crate::fingerprint::canonical;
-use crate::names::Names as _;
 use crate::object_index::ObjectIndex;
-use crate::{claim_template, data, quantity, record};
+use crate::{claim_template, data, record};
 
 const REASON: &str = "field is immutable: delete the object, and create it again";
 
@@ -43,9 +42,6 @@ pub(crate) fn check(before: &ObjectIndex<'_>, old: &Cursor<'_>, new: &Cursor<'_>
     } else if kind == "StatefulSet" {
         check_classes(before, old, new);
     }
-    if kind == "PersistentVolumeClaim" {
-        check_size(before, old, new);
-    }
     if kind == "Job" && changes_only_completions(old, new) {
         new.get("spec.completions").refuse(REASON);
     }
@@ -59,16 +55,6 @@ pub(crate) fn check(before: &ObjectIndex<'_>, old: &Cursor<'_>, new: &Cursor<'_>
         if content(old) != content(new) {
             new.get("data").refuse(REASON);
         }
-    }
-}
-
-/// Refuses a smaller request than both the former one and the size of the claim's mirrored volume.
-fn check_size(before: &ObjectIndex<'_>, old: &Cursor<'_>, new: &Cursor<'_>) {
-    let [was, at] = [old, new].map(|it| it.get("spec.resources.requests.storage"));
-    let volume = before.volume(old.key(), &old.key().native(before.view));
-    let size = volume.and_then(|it| it.mirror).filter(|it| it.is_on()).map(|it| it.size.0);
-    if quantity::units(at.str()) < quantity::units(was.str()).min(size) {
-        at.refuse(format!("a mirrored volume cannot shrink: ask for {} again", was.str()));
     }
 }
 

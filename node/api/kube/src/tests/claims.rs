@@ -323,8 +323,6 @@ fn the_class_mirrored_gives_a_claim_copies_of_its_size() {
         let mirror = changes.objects.iter().find_map(|it| VolumeSpec::of(it)?.mirror);
         assert_eq!(mirror.map(|it| (it.copies, it.size.0)), Some((2, bytes)));
     }
-    let shrunk = change(&mut state, &patient(&claim("1Gi")));
-    assert!(shrunk.is_err_and(|why| why.contains("cannot shrink")));
 }
 
 #[test]

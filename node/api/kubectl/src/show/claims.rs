@@ -69,6 +69,21 @@ fn provision(claim: &mut Value, is_bound: bool) {
     }
 }
 
+/// Completes a claim that has `volume` to itself. A mirrored one can be larger than the request.
+fn provision_own(claim: &mut Value, volume: &Object) {
+    provision(claim, true);
+    let mirror = VolumeSpec::of(&volume.spec).and_then(|it| it.mirror).filter(|it| it.is_on());
+    if let Some(bytes) = mirror.map(|it| it.size.0) {
+        let mut units = [(30, "Gi"), (20, "Mi")].into_iter();
+        let (shift, unit) = units.find(|it| bytes.trailing_zeros() >= it.0).unwrap_or((0, ""));
+        set(
+            claim,
+            &["status", "capacity"],
+            json!({"storage": format!("{}{unit}", bytes >> shift)}),
+        );
+    }
+}
+
 /// The start of the spec of the PersistentVolume that a claim with `spec` gets.
 fn offer(spec: &Value) -> Value {
     let mut offer = json!({});
@@ -99,8 +114,10 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, claim: &mut Value) 
                 stored.map_or_else(|| offer(&claim["spec"]), |it| stored::body(it)["spec"].clone());
             bind(claim, name, &spec);
         }
-        None if own.is_some() => provision(claim, true),
-        None => set(claim, &["status", "phase"], "Pending".into()),
+        None => match own {
+            Some(volume) => provision_own(claim, volume),
+            None => set(claim, &["status", "phase"], "Pending".into()),
+        },
     }
     own.and_then(claims::released_at)
         .map_or(json!({}), |time| json!({"metadata": {"deletionTimestamp": time}}))
@@ -116,7 +133,7 @@ pub(super) fn volumes(snapshot: &Snapshot) -> Vec<Draft<'_>> {
         let (volume, mut claim) =
             (claims::volume_of(snapshot, record)?, record.object.json.clone());
         stored::identify(&mut claim, &record.id.to_string(), &record.meta);
-        provision(&mut claim, true);
+        provision_own(&mut claim, volume);
         Some(of_volume(
             snapshot,
             &claim,
@@ -137,6 +154,7 @@ pub(super) fn volumes(snapshot: &Snapshot) -> Vec<Draft<'_>> {
 
 fn of_volume(snapshot: &Snapshot, claim: &Value, volume: &Object, node: Option<NodeId>) -> Value {
     let (view, mut spec) = (&snapshot.view, offer(&claim["spec"]));
+    set(&mut spec, &["capacity"], claim["status"]["capacity"].clone());
     spec["claimRef"] = claims::reference(claim);
     let is_retained =
         VolumeSpec::of(&volume.spec).is_some_and(|it| swarm_kube::is_retained(view, it));
