@@ -291,7 +291,7 @@ async fn shut_down_tasks(data_dir: &Path) {
     match stop_tasks_and_data_plane(data_dir).await {
         Ok(()) => tracing::info!("all tasks have ended"),
         Err(error) => {
-            tracing::error!(%error, "cannot stop the tasks before the machine's shutdown")
+            tracing::error!(%error, "cannot stop the tasks and volumes in order before the machine's shutdown")
         }
     }
 }
@@ -323,8 +323,10 @@ async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
         swarm_node::network::end_data_plane(&dir);
         swarm_node::data::mirrors::finish_shutdown(&dir)
     };
-    let unmounted = Blocking::Threads.run(end).await;
-    stopped.and(unmounted.map_err(Failure::failed))
+    match (stopped, Blocking::Threads.run(end).await) {
+        (Err(task), Err(volume)) => Err(Failure::failed(format!("{task}; {volume}"))),
+        (stopped, unmounted) => stopped.and(unmounted.map_err(Failure::failed)),
+    }
 }
 
 /// The runtime for the tasks of a data directory whose daemon has stopped.

@@ -126,7 +126,9 @@ pub fn condition(rule: AlertRule, threshold: u32) -> String {
         AlertRule::CannotRestart => "a running task could not start again",
         AlertRule::ChannelFailing => "the last delivery to a channel failed",
         AlertRule::NetworkFull => "#% of a network's addresses are in use",
-        AlertRule::NoFailover => "a volume with --on-node-loss restore cannot fail over",
+        AlertRule::NoFailover => {
+            "a volume with copies or with --on-node-loss restore cannot fail over"
+        }
         AlertRule::StaysLocked => "a node needs a person after a power cut, despite a TPM or a hub",
         AlertRule::SiteCritical => "a critical alert fires on sites",
         AlertRule::SiteWarning => "a warning fires on sites, or a release has failed there",

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::core::Core;
-use crate::data::mirrors::await_mount;
+use crate::data::mirrors::await_mounts;
 use crate::data::volumes::{self, Existence, Restored};
 use crate::propose;
 use crate::worker::Worker;
@@ -76,7 +76,7 @@ pub(super) async fn serve(
 
 /// Sends all files. Returns a message for the user.
 async fn export(worker: &Worker, ask: VolumeAsk, to: &mut MessageSender) -> Result<String, String> {
-    await_mount(worker, ask.volume).await;
+    await_mounts(worker, &[ask.volume]).await;
     let (parts, mut packed) = mpsc::channel(PARTS);
     let (volumes, id, name) = (worker.volumes.clone(), ask.volume, ask.name.clone());
     let (before, writer_at_start) = (volumes.unused(id), writer(worker, id));

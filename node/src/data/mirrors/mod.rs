@@ -28,11 +28,13 @@ use crate::worker::Worker;
 /// The time in which a new primary mounts its volume.
 const MOUNT_WITHIN: Duration = Duration::from_secs(15);
 
-/// Lets a reader of a volume's files wait until this node has mounted it, if it has just become the primary.
-pub(crate) async fn await_mount(worker: &Worker, volume: ObjectId) {
-    if worker.consensus.view().copy_set(volume).is_some_and(|it| it.primary() == worker.id) {
-        drop(tokio::time::timeout(MOUNT_WITHIN, worker.holds.served(volume)).await);
-    }
+/// Lets a reader of the files of `volumes` wait for their mounts, if this node has just become their primary.
+pub(crate) async fn await_mounts(worker: &Worker, volumes: &[ObjectId]) {
+    let is_own = |id: &&ObjectId| {
+        worker.consensus.view().copy_set(**id).is_some_and(|it| it.primary() == worker.id)
+    };
+    let mounts = Vec::from_iter(volumes.iter().filter(is_own).map(|it| worker.holds.served(*it)));
+    drop(tokio::time::timeout(MOUNT_WITHIN, futures::future::join_all(mounts)).await);
 }
 
 /// Runs until the node stops. The process and the mounts stay. `listen` is the address of the mesh.

@@ -81,20 +81,24 @@ pub fn begin_shutdown(data_dir: &Path) {
 /// Unmounts the volumes of a node whose tasks have ended, and ends the process. Blocking.
 ///
 /// # Errors
-/// When a volume could not write its cache. All are unmounted nevertheless.
+/// The volumes that could not write their caches. All are unmounted nevertheless.
 pub fn finish_shutdown(data_dir: &Path) -> Result<(), String> {
     let unmount = |at: PathBuf| {
-        let synced = device::sync(&at);
+        // The other mounts are devices and drafts.
+        let is_volume = at.extension().is_some_and(|it| it == "mirror");
+        let failure = is_volume.then(|| device::sync(&at).err()).flatten();
         device::detach(&at);
-        synced.map_err(|it| {
-            format!("a mirrored volume keeps only its synced writes: {}", it.in_full())
-        })
+        failure
+            .map(|it| format!("a mirrored volume keeps only its synced writes: {}", it.in_full()))
     };
-    std::thread::scope(|scope| {
+    let failures = std::thread::scope(|scope| {
         let threads = Vec::from_iter(mounts(data_dir).map(|at| scope.spawn(move || unmount(at))));
         Client::new(&socket(data_dir), "").finish_shutdown();
-        threads.into_iter().try_for_each(|it| it.join().expect("a panic ends the process"))
-    })
+        Vec::from_iter(
+            threads.into_iter().filter_map(|it| it.join().expect("a panic ends the process")),
+        )
+    });
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
 fn mounts(data_dir: &Path) -> impl Iterator<Item = PathBuf> {

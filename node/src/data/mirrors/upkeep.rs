@@ -14,7 +14,7 @@ use swarm_model::mirror::{CopyReport, Mirror, MirrorSpec};
 use swarm_model::units::{Bytes, Timestamp};
 use swarm_model::view::View;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::conversion::Plain;
 use super::part::{Failure, Volume, on_thread};
@@ -184,8 +184,10 @@ pub(super) async fn stand_by(volume: &Volume, client: &Client) {
 }
 
 async fn audit(volume: &Volume, client: &Client) {
+    let mut ticks = interval(AUDIT_TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        sleep(AUDIT_TICK).await;
+        ticks.tick().await;
         if volume.node.consensus.view().primary_of(volume.id) != Some(volume.node.id) {
             continue;
         }

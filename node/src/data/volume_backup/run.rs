@@ -18,7 +18,7 @@ use super::progress::{Outcome, record};
 use super::source::Source;
 use super::{keys, snapshot};
 use crate::data::live_files::LiveFiles;
-use crate::data::mirrors::await_mount;
+use crate::data::mirrors::await_mounts;
 use crate::data::part::Custody;
 use crate::worker::Worker;
 
@@ -60,13 +60,13 @@ pub(super) fn start(
 
 async fn run(custody: &Arc<Custody>, ids: &[ObjectId], occasion: Occasion) -> Results {
     let (mut results, mut jobs) = (Results::new(), Vec::new());
+    await_mounts(custody, ids).await;
     // No task is frozen for a target that does not answer.
     for &id in ids {
         let Some(plan) = custody.consensus.view().backups.get(&id).cloned() else {
             results.entry(id).or_default().failures.push(super::access::OFF.to_owned());
             continue;
         };
-        await_mount(custody, id).await;
         let node = custody.clone();
         if plan.policy.folder().is_some()
             && let Err(why) = custody.work.run(move || LiveFiles::of(&node, id).map(drop)).await

@@ -18,6 +18,7 @@ use super::job::Occasion;
 use super::{keys, points, run, schedule, snapshot};
 use crate::core::Core;
 use crate::data::inventory;
+use crate::data::mirrors::await_mounts;
 use crate::data::part::Custody;
 
 const CATCH_UP: Duration = Duration::from_secs(5);
@@ -71,6 +72,7 @@ async fn perform(
         BackupOrder::Backups(lent) => answer = points::backups(custody, id, lent).await?,
         BackupOrder::Snapshot(name, mut ids) => {
             ids.push(id);
+            await_mounts(custody, &ids).await;
             snapshot::prepare(custody, &ids).await?;
             snapshot::take(custody, ids, name.clone()).await?;
             answer.points.extend(

@@ -14,7 +14,6 @@ use swarm_volumes::SnapshotKind;
 
 use super::rest::with_writers;
 use crate::data::live_files::LiveFiles;
-use crate::data::mirrors::await_mount;
 use crate::data::part::Custody;
 use crate::worker::Worker;
 
@@ -23,7 +22,6 @@ const PATIENCE: Duration = Duration::from_secs(3600);
 
 /// The paths through which tasks write to a volume or a folder on this node.
 async fn sources(worker: &Arc<Worker>, id: ObjectId) -> Result<Vec<PathBuf>, String> {
-    await_mount(worker, id).await;
     let node = worker.clone();
     worker.work.run(move || LiveFiles::of(&node, id).map(|it| it.sources)).await
 }
