@@ -2,11 +2,12 @@
 
 use anyhow::{Context as _, Result};
 use rustix::process::Signal;
-use swarm_chaos::real::{Boxes, processes};
+use swarm_chaos::real::{Boxes, processes, wait_until};
 
 use super::{BOXES, CREATE, SLOW_BOXES, Site};
 use crate::other_version::{other_version, restart_as};
 use crate::pages::{commands, page};
+use crate::support::SOON;
 
 #[test(needs(BOXES))]
 async fn copies_that_cannot_be_kept_are_refused() -> Result<()> {
@@ -147,6 +148,41 @@ async fn copies_count_against_the_quota_of_a_tenant() -> Result<()> {
 }
 
 #[test(needs(SLOW_BOXES))]
+async fn a_tenant_supplies_files_and_never_a_file_system() -> Result<()> {
+    let site = Site::empty(2).await?;
+    site.run(
+        "swarm namespace create guest; swarm -n guest image import app.tar app:1
+        mkdir files; /usr/sbin/mkfs.ext4 -q -L foreign files/volume.ext4 4m; tar -C files -cf files.tar .
+        swarm -n guest volume create --copies 2 --size 64m data; swarm -n guest volume import data files.tar
+        swarm -n guest service create --name db --monitor 0s -v data:/data app:1 sleep 1000",
+    )
+    .await?;
+    site.until("swarm -n guest volume ls | grep current").await?;
+    assert_eq!(site.run("swarm -n guest exec db busybox ls -A /data").await?, "volume.ext4");
+    let labels =
+        "for it in n?/volumes/mirrors/*/volume.ext4; do echo \"[$(/usr/sbin/e2label $it)]\"; done";
+    assert_eq!(site.run(labels).await?, "[]\n[]");
+    let options = "volume-opt=copies=2,volume-opt=size=64m,volume-opt=type=ext4,volume-opt=device=$PWD/files/volume.ext4";
+    let create = format!(
+        "swarm -n guest service create --name own --mount source=own,target=/own,{options} app:1"
+    );
+    site.refuses(&create, "no other").await
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn a_box_without_mkfs_is_named() -> Result<()> {
+    let mut site = Site(Boxes::start(2, 0).await?);
+    let hide = r#"mount --bind /dev/null "$(realpath /usr/sbin/mkfs.ext4)"; exec "$@""#;
+    let words = ["nsenter", &site.enter(1), "unshare", "--mount", "sh", "-c", hide, "sh"];
+    let node = site.cluster.node(1);
+    node.wrap(words.map(str::to_owned).into());
+    node.stop().await?;
+    node.restart()?;
+    site.until("swarm node inspect box1 | grep mkfs").await?;
+    site.refuses(CREATE, "box1 lacks mkfs.ext4: install e2fsprogs").await
+}
+
+#[test(needs(SLOW_BOXES))]
 async fn a_move_fails_no_backup_and_status_prefers_a_current_copy_to_one() -> Result<()> {
     let (mut site, first, second) = Site::start().await?;
     site.run("echo sesame >password").await?;
@@ -176,7 +212,9 @@ async fn idle_primaries_take_little_memory() -> Result<()> {
         swarm service create --name db --monitor 0s {mounts} app:1 sleep 1000"
     ))
     .await?;
-    let process = site.mirror_process(site.mirrored("data5", 2).await?)?.context("no process")?;
+    let primary = site.mirrored("data0", 2).await?;
+    site.until("(($(swarm volume ls | grep -c '(current)') == 6))").await?;
+    let process = site.mirror_process(primary)?.context("no process")?;
     let own = processes::usage(process)?.own;
     assert!(own < 12 << 20, "{own} bytes");
     Ok(())
@@ -204,7 +242,10 @@ async fn a_box_that_leaves_keeps_no_mount_and_no_process() -> Result<()> {
     site.run(&is_mounted).await?;
     site.on(primary, "swarm leave --force").await?;
     site.until(&format!("! {is_mounted}")).await?;
-    assert_eq!(site.mirror_process(primary)?, None);
+    wait_until("the process ends", SOON, async || {
+        site.mirror_process(primary).ok()?.is_none().then_some(())
+    })
+    .await?;
     site.writes().await
 }
 

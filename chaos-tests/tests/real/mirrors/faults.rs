@@ -196,6 +196,7 @@ async fn a_shutdown_keeps_unsynced_writes_and_does_not_hang_without_a_secondary(
     assert_eq!(site.until(stops).await?, "2 /data/stops");
 
     let primary = site.mirrored("data", 2).await?;
+    site.run("swarm exec db sh -c 'echo unsynced >/data/note'").await?;
     site.cut_power(&[1 - primary, 2])?;
     let error = shut_down(&mut site, &[primary]).await.expect_err("it has lost writes");
     assert!(error.to_string().contains("keeps only its synced writes"), "{error}");
@@ -230,5 +231,36 @@ async fn after_a_restore_of_the_cluster_a_person_chooses_the_copy_of_a_worker() 
     let name = format!("$({list} | grep box{} | grep -o 'diverged-[a-z0-9]*')", 3 - first);
     site.run(&format!("swarm volume restore data --from {name}")).await?;
     site.until("swarm volume ls | grep '(primary), .* (current)'").await?;
+    site.verify().await
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn a_box_that_a_recovery_has_excluded_unmounts_its_volume() -> Result<()> {
+    let (mut site, primary, _other) = Site::start().await?;
+    let mounts = swarm_volumes::mount_points::directory(&site.cluster.node(primary).dir);
+    let is_mounted = format!("grep -F {} /proc/mounts", mounts.display());
+    site.cut_power(&[2])?;
+    site.unplug(primary, true)?;
+    site.until("swarm recover --yes").await?;
+    site.run(&is_mounted).await?;
+    site.unplug(primary, false)?;
+    site.until(&format!("! {is_mounted}")).await?;
+    site.run(&format!("test -s n{primary}/volumes/mirrors/*/volume.ext4")).await.map(drop)
+}
+
+#[test(needs(SLOW_BOXES))]
+async fn the_weekly_comparison_repairs_a_secondary_and_raises_a_problem() -> Result<()> {
+    let (mut site, primary, other) = Site::start().await?;
+    let (copy, block) = ("volumes/mirrors/*", "bs=64k count=1");
+    site.run(&format!(
+        "dd if=/dev/urandom of=$(echo n{other}/{copy}/volume.ext4) {block} seek=1000 conv=notrunc,fsync
+        echo '\"2020-01-01T00:00:00.000Z\"' >$(echo n{primary}/{copy})/audited"
+    ))
+    .await?;
+    site.cluster.node(primary).stop().await?;
+    site.cluster.node(primary).restart()?;
+    site.until("swarm volume ls 2>&1 | grep '1 blocks on box. differed'").await?;
+    site.until("swarm alert ls >said; grep 'no-failover.*data' said").await?;
+    site.until(&format!("cmp -i 64000k -n 64k n?/{copy}/volume.ext4")).await?;
     site.verify().await
 }

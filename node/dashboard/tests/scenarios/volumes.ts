@@ -162,6 +162,21 @@ export const volumes: Scenario[] = [
       assert.equal(await local.run("swarm -n marketing volume export old-drafts | tar -xO"), "draft");
     },
   },
+  {
+    name: "a mirrored volume shows its copies, and why it cannot fail over",
+    role: "admin",
+    async run(tab) {
+      await local.run(`swarm volume create --copies 2 --size 32m invoices
+        echo paid >invoice; tar -cf invoice.tar invoice; swarm volume import invoices invoice.tar`);
+      await tab.open("volumes/default/invoices");
+      await tab.sees(/^32 MiB on \S+ \(primary\), \S+ \(current\)$/);
+      const bound = `--constraint node.hostname==${await holderOf("invoices")}`;
+      await addService("billing", `${bound} -v invoices:/data`);
+      await tab.sees(/^It cannot fail over, because the constraints of billing exclude/);
+      await tab.check("volume-mirrored");
+      await local.run("swarm service rm billing; swarm volume rm invoices");
+    },
+  },
   ...OFFERS.map(([role, actions]) => ({
     name: `volumes offer the role ${role} only its actions`,
     role,

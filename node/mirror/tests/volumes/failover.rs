@@ -1,6 +1,7 @@
 //! A machine, a link or a process fails while a program writes.
 
 use std::net::TcpStream;
+use std::process::Command;
 use std::sync::atomic::Ordering::SeqCst;
 
 use anyhow::Result;
@@ -9,7 +10,7 @@ use swarm_mirror::stream::PrivateKey;
 
 use crate::MIRRORS;
 use crate::ledger::Ledger;
-use crate::machine::pause;
+use crate::machine::{pause, run};
 use crate::site::{MIB, Site, id, wait};
 
 #[test(needs(MIRRORS))]
@@ -131,6 +132,27 @@ fn a_secondary_that_answers_the_pulse_but_ends_each_session_is_dropped() -> Resu
     wait("the drop", || site.record().required().count() == 0)?;
     ledger.advances()?;
     writer.stop()
+}
+
+#[test(needs(LONG, MIRRORS))]
+fn a_secondary_whose_disk_stalls_is_dropped_once() -> Result<()> {
+    let (site, ledger) = (Site::new(2, 32 * MIB)?, Ledger::default());
+    let writer = ledger.resume(&site.mount(0)?)?;
+    let disk = site.machines[1].root.join("disk");
+    let freeze = |option| run(Command::new("fsfreeze").arg(option).arg(&disk));
+    freeze("--freeze")?;
+    let dropped = wait("the drop", || site.record().required().count() == 0);
+    let epoch = site.record().epoch();
+    let went_on = (0..20).try_for_each(|_| ledger.advances().inspect(|()| pause(500)));
+    let later = site.record().epoch();
+    freeze("--unfreeze")?;
+    dropped.and(went_on)?;
+    assert_eq!(later, epoch);
+
+    site.becomes_current()?;
+    writer.stop()?;
+    site.unmount(0)?;
+    site.is_whole()
 }
 
 #[test(needs(LONG, MIRRORS))]

@@ -30,6 +30,8 @@ pub(super) fn run(trial: &Trial<'_>) -> Result {
     boxes[0].run(CREATE)?;
     trial.check("heavy writes end, and no process is killed", writes_heavily(&boxes));
 
+    trial.check("the volume grows while its task runs", grows(&boxes));
+
     let first = primary(&boxes)?;
     let console = boxes[first].shut_down()?;
     trial.check("the primary's box shuts down in order", is_orderly(console));
@@ -83,6 +85,14 @@ fn writes_heavily(boxes: &[Guest<'_>]) -> Result {
     boxes
         .iter()
         .try_for_each(|it| it.run("dmesg")?.lacks("oom-kill")?.lacks("blocked for").map(drop))
+}
+
+/// A restart of the task would write `stops`.
+fn grows(boxes: &[Guest<'_>]) -> Result {
+    boxes[0].run("swarm volume update --size 1200m data")?;
+    let size = "swarm exec db df -m /data | awk 'END { print ($(NF-4) > 1100) }'";
+    wait::until(|| boxes[0].run(size)?.is("1"))?;
+    boxes[0].run("swarm exec db ls /data")?.lacks("stops").map(drop)
 }
 
 fn is_whole(boxes: &[Guest<'_>]) -> Result {
