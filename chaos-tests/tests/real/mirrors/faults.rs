@@ -81,6 +81,8 @@ async fn no_flush_hangs_without_a_daemon_and_a_secondary() -> Result<()> {
 #[test(needs(SLOW_BOXES))]
 async fn the_copies_go_on_without_a_quorum_also_after_a_reboot() -> Result<()> {
     let (mut site, primary, other) = Site::start().await?;
+    // Within five seconds, each node stores that the copies are committed.
+    site.until("(($(wc -l <acks/log) > 150))").await?;
     site.cut_power(&[0, 1, 2])?;
     site.on(other, "nft add table ip mesh '{ chain in { type filter hook input priority 0; udp dport 2377 drop; }; }'")
         .await?;
