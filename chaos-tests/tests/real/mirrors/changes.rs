@@ -221,6 +221,19 @@ async fn idle_primaries_take_little_memory() -> Result<()> {
 }
 
 #[test(needs(SLOW_BOXES))]
+async fn large_writes_reuse_their_memory() -> Result<()> {
+    let (site, primary, _other) = Site::start().await?;
+    let process = site.mirror_process(primary)?.context("no process")?;
+    let faults = format!("awk '{{ print $10 }}' /proc/{process}/stat");
+    let before: u64 = site.run(&faults).await?.parse()?;
+    site.run("swarm exec db busybox dd if=/dev/zero of=/data/file bs=1M count=32 conv=fsync")
+        .await?;
+    let added = site.run(&faults).await?.parse::<u64>()? - before;
+    assert!(added < 4000, "{added} page faults");
+    Ok(())
+}
+
+#[test(needs(SLOW_BOXES))]
 async fn a_snapshot_and_an_export_wait_for_the_mount() -> Result<()> {
     let (mut site, primary, other) = Site::start().await?;
     let mounts = swarm_volumes::mount_points::directory(&site.cluster.nodes()[primary].dir);

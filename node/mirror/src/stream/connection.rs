@@ -15,6 +15,9 @@ use super::keys::{Identity, PublicKey};
 
 /// Holds the largest write, and the marks of a volume of 32 TiB.
 const MESSAGE_BYTES_MAX: usize = 2 << 20;
+/// A message is encrypted in parts. With more copies of a large one, the allocator would return its memory to the
+/// kernel after each write.
+const PART_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 32 << 10;
 /// The most reads of a handshake. With the timeout of each, this limits how long a stranger keeps a thread.
 const HANDSHAKE_READS_MAX: usize = 8;
@@ -24,7 +27,7 @@ struct Shared {
     socket: TcpStream,
     /// Never held during a call on the socket.
     tls: Mutex<Connection>,
-    /// Keeps the records in order.
+    /// Keeps the messages and their records in order.
     sending: Mutex<()>,
 }
 
@@ -75,11 +78,11 @@ impl Sender {
             .expect("messages have only plain values");
         let length = u32::try_from(frame.len() - 4).expect("messages are small");
         frame[..4].copy_from_slice(&length.to_le_bytes());
-        self.transmit(&frame).inspect_err(|_| self.close())
+        let _in_order = self.0.sending.lock();
+        frame.chunks(PART_BYTES).try_for_each(|it| self.transmit(it)).inspect_err(|_| self.close())
     }
 
     fn transmit(&self, plain: &[u8]) -> io::Result<()> {
-        let _in_order = self.0.sending.lock();
         let mut records = Vec::with_capacity(plain.len() + plain.len() / 256 + 64);
         {
             let mut tls = self.0.tls.lock();
