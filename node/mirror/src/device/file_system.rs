@@ -5,6 +5,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
+use std::io::{Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -114,6 +115,8 @@ pub fn grow_unmounted(file: &Path) -> Result<(), Error> {
 /// A loop device that ends with its last user. `mount -o loop` would examine all others, and wait for a stalled
 /// one.
 fn attach(file: &Path) -> Result<(PathBuf, File), Error> {
+    // Older kernels use the cached size of the file, which is zero until it is examined.
+    fs::metadata(file).map_err(Error::io("examine", file))?;
     let device = PathBuf::from(run("losetup", &["--find", "--show"], &[file])?);
     let opened = File::open(&device).map_err(Error::io("open", &device));
     // Otherwise, older kernels pass each page by itself. It works without, so a refusal is no error.
@@ -130,14 +133,23 @@ pub fn unmount(at: &Path) -> Result<(), Error> {
     run("umount", &[], &[at]).map(drop)
 }
 
-/// Lets the mounted file system fill a volume that has grown.
+/// Lets the mounted file system fill a volume that has grown to `size` bytes.
 ///
 /// # Errors
 /// When a tool fails. A retry is safe.
-pub fn grow(at: &Path) -> Result<(), Error> {
+pub fn grow(at: &Path, size: u64) -> Result<(), Error> {
+    const ATTEMPTS: usize = 100;
     let device = loop_device(at)?;
-    run("losetup", &["--set-capacity"], &[&device])?;
-    run("resize2fs", &[], &[&device]).map(drop)
+    for _ in 0..ATTEMPTS {
+        // Older kernels use the cached size of the file. Showing the device renews it, unless a write is under way.
+        run("losetup", &[], &[&device])?;
+        run("losetup", &["--set-capacity"], &[&device])?;
+        let capacity = File::open(&device).and_then(|mut it| it.seek(SeekFrom::End(0)));
+        if capacity.map_err(Error::io("examine", &device))? >= size {
+            return run("resize2fs", &[], &[&device]).map(drop);
+        }
+    }
+    Err(Error::Refused(format!("{} does not take its new size", device.display())))
 }
 
 fn loop_device(at: &Path) -> Result<PathBuf, Error> {

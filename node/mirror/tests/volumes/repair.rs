@@ -168,7 +168,7 @@ fn the_device_grows_while_it_is_in_use() -> Result<()> {
     (0..2).try_for_each(|it| site.client(it).reserve(300 * MIB))?;
     site.change(Change::Grow(300 * MIB))?;
     site.becomes_current()?;
-    let grown = device::grow(&volume);
+    let grown = device::grow(&volume, 300 * MIB);
     ledger.advances()?;
     writer.stop()?;
 

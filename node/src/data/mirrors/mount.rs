@@ -39,7 +39,7 @@ pub(super) async fn mount(volume: &Volume, set: ObjectId, grows: bool) -> Result
 
 /// Lets the file system fill `size` bytes. If the kernel forbids that while it is mounted, the users stop for it.
 pub(super) async fn grow(volume: &Volume, set: ObjectId, size: u64) -> Result<(), Failure> {
-    match volume.change(|it| Ok(device::grow(&it.mount_point())?)).await {
+    match volume.change(move |it| Ok(device::grow(&it.mount_point(), size)?)).await {
         Err(Failure(why)) if why.contains("Permission denied") => {
             let why =
                 format!("volume {} is growing", name(&volume.node.consensus.view(), volume.id));

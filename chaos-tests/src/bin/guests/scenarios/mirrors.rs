@@ -28,9 +28,10 @@ pub(super) fn run(trial: &Trial<'_>) -> Result {
     }
     all_nodes_are_ready(&boxes[0], 3)?;
     boxes[0].run(CREATE)?;
-    trial.check("heavy writes end, and no process is killed", writes_heavily(&boxes));
-
+    let sectors = boxes[primary(&boxes)?].run("cat /sys/block/loop*/size")?;
+    trial.check("the loop device has the volume's size", sectors.has("2097152"));
     trial.check("the volume grows while its task runs", grows(&boxes));
+    trial.check("heavy writes end, and no process is killed", writes_heavily(&boxes));
 
     let first = primary(&boxes)?;
     let console = boxes[first].shut_down()?;
