@@ -141,7 +141,7 @@ pub fn grow(at: &Path, size: u64) -> Result<(), Error> {
     const ATTEMPTS: usize = 100;
     let device = loop_device(at)?;
     for _ in 0..ATTEMPTS {
-        // Older kernels use the cached size of the file. Showing the device renews it, unless a write is under way.
+        // Older kernels use the cached size of the file. This call renews it, unless a write is under way.
         run("losetup", &[], &[&device])?;
         run("losetup", &["--set-capacity"], &[&device])?;
         let capacity = File::open(&device).and_then(|mut it| it.seek(SeekFrom::End(0)));
