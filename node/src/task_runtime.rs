@@ -13,7 +13,7 @@ use swarm_runtime::{Adopted, Fallback, TaskRuntime};
 use crate::disk;
 
 /// The directory of the tasks' output.
-pub(crate) const LOGS: &str = "logs";
+pub(crate) const LOGS: &str = swarm_runtime::logs::DIRECTORY;
 
 /// The process runtime, with its files in `dir`, or in memory if the disk is not `writable`.
 pub(crate) fn process_runtime(dir: &Path, writable: bool, clock: &Arc<dyn Clock>) -> Fallback {

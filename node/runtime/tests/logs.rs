@@ -13,7 +13,9 @@ use proptest::prelude::*;
 use swarm_model::clock::Clock;
 use swarm_model::id::TaskId;
 use swarm_model::units::{Bytes, Timestamp};
-use swarm_runtime::logs::{LogLimits, LogLine, LogQuery, LogStore, LogStream, LogWriter, MAX_LINE};
+use swarm_runtime::logs::{
+    LogLimits, LogLine, LogQuery, LogStore, LogStream, LogWriter, MAX_LINE, PodLinks, PodLog,
+};
 
 const TASK: TaskId = TaskId::from_raw(7);
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -303,6 +305,25 @@ async fn ring_in_memory_continues_the_ring_on_the_disk() {
         for follow in [false, true] {
             let texts = ring.texts(LogQuery { tail, follow, ..LogQuery::default() }).await;
             assert_eq!(texts.concat(), expect, "{tail:?} {follow}");
+        }
+    }
+}
+
+#[test]
+fn links_for_collectors_follow_the_rotation() {
+    let (ring, root) = (Ring::new(), tempfile::tempdir().unwrap());
+    let [namespace, pod, uid, container] = ["a", "b", "c", "d"].map(str::to_owned);
+    let logs = [PodLog { namespace, pod, uid, container, ring: TASK }];
+    let (mut writer, dir) = (ring.small(), root.path().join("pods/a_b_c/d"));
+    for number in 0..3 {
+        writer.push_line(LogStream::Stdout, &[b'0' + number; 100 << 10]);
+        writer.flush();
+        PodLinks::of(ring.store.dirs().0, &logs).write(root.path()).unwrap();
+        assert!(
+            fs::read(dir.join(format!("{number}.log"))).unwrap().ends_with(&[b'0' + number, b'\n'])
+        );
+        for listed in [&dir, &root.path().join("containers")] {
+            assert_eq!(fs::read_dir(listed).unwrap().count(), 1);
         }
     }
 }

@@ -28,6 +28,11 @@ pub(super) fn restricting<'a>(
     confinement.filter(|it| it.level > Level::Privileged && !spec.is_privileged())
 }
 
+/// Whether a namespace with these settings may mount any file of a node.
+pub(crate) fn is_unconfined(confinement: Option<&Confinement>) -> bool {
+    confinement.is_none_or(|it| it.level == Level::Privileged && it.tenant.is_none())
+}
+
 /// Sets the sandbox of the launch's container.
 pub(super) fn sandbox(
     launch: &mut Launch,

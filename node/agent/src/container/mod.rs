@@ -23,6 +23,7 @@ use swarm_runtime::{Device, Launch, Source};
 
 use crate::probe::Probes;
 
+pub(crate) use self::confinement::is_unconfined;
 pub(crate) use self::image_defaults::{Ready, complete};
 pub(crate) use self::isolation::isolation;
 pub(crate) use self::volumes::FreshVolumes;

@@ -1,5 +1,6 @@
 //! Gives the containers of a pod their [inputs](swarm_model::inputs), and keeps their files current.
 
+pub(crate) mod collector;
 mod directory;
 mod mounts;
 mod sources;

@@ -3,17 +3,19 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use futures::future::OptionFuture;
 use swarm_model::mount::{Mount, MountSource};
 use swarm_model::pod::{ContainerRole, Lifecycle, PodSpec, Processes};
-use swarm_model::resources::Limits;
+use swarm_model::resources::{Limits, ResourceRequirements};
 use swarm_model::task_template::OnChange;
 use swarm_model::template;
 use swarm_runtime::hindrance::{Awaited, Hindrance};
 use swarm_runtime::{Container, InPod, Launch, Owner, Sharing};
 
+use super::requests;
 use super::shared::Member;
-use crate::container::{Order, Ready};
-use crate::inputs::Missing;
+use crate::container::{Order, Ready, is_unconfined};
+use crate::inputs::{Missing, collector};
 use crate::launch::{self, Here, SecretFile};
 use crate::probe::Probes;
 use crate::task::TaskActor;
@@ -22,11 +24,18 @@ use crate::task::TaskActor;
 const DOMAIN_NAME: &str = "kernel.domainname";
 
 impl TaskActor {
+    /// The resources of a pod of Kubernetes. The reservations of other tasks only count for their placement.
+    fn requests(&self) -> Option<ResourceRequirements> {
+        let template = &self.renewer.records.borrow().assignment.template;
+        template.inputs().map(|_| template.resources.clone())
+    }
+
     /// Reduces the launch of a pod to that of its sandbox. Mounts, variables and host names that are added to the
     /// launch afterwards reach the containers.
     pub(crate) fn keep_only_sandbox(&mut self, pod: &PodSpec) {
         let whole = Launch::clone(&self.launch);
         let sharing = Sharing { ipc: pod.host_ipc.then_some(Owner::Host), ..Sharing::default() };
+        let cpu_shares = self.requests().as_ref().map(requests::cpu_shares);
         let container = whole.container.map(|it| Container {
             read_only: true,
             init: pod.processes == Processes::Shared,
@@ -35,7 +44,12 @@ impl TaskActor {
             shm_size: it.shm_size,
             network: it.network,
             sandbox: it.sandbox,
-            pod: Some(Box::new(InPod { task: whole.task, sharing, ..InPod::default() })),
+            pod: Some(Box::new(InPod {
+                task: whole.task,
+                sharing,
+                cpu_shares,
+                ..InPod::default()
+            })),
             ..Container::default()
         });
         let Launch {
@@ -100,12 +114,15 @@ impl Member<'_> {
         record.assignment.template.check_targets(&self.spec).map_err(|it| it.reason)?;
         let Plan { launch, mut order, secrets, .. } = self.plan()?;
         order.spec.image = new_image.unwrap_or(order.spec.image);
+        let collector = actor.inputs.as_ref().filter(|_| collector::is_collector(&order));
+        let logs = OptionFuture::from(collector.map(|it| it.prepare_logs())).await;
         let mut ready =
             Box::pin(order.fill(&launch, &Probes::default(), Arc::new(drop::<String>))).await?;
         if !secrets.is_empty() {
             ready.launch.secrets = actor.store.files(&secrets).await?;
         }
         self.join_sandbox(&mut ready.launch, self.outer_mounts(&order))?;
+        logs.into_iter().for_each(|it| collector::mount(it, &mut ready.launch));
         if let Some(inputs) = &actor.inputs {
             Box::pin(inputs.provide(&self.spec, &mut ready.launch)).await.map_err(|missing| {
                 match missing {
@@ -154,8 +171,22 @@ impl Member<'_> {
         container.init &= pid.is_none();
         let ipc = Some(if pod.host_ipc { Owner::Host } else { of_sandbox });
         let sharing = Sharing { network: Some(task.to_string()), pid, ipc, host_uts: false };
+        let (actor, resources) = (self.pod.actor, self.pod.actor.requests());
+        if let Some(resources) = resources.as_ref().filter(|_| container.oom_score_adj == 0) {
+            let view = actor.views.peek();
+            let capacity =
+                view.nodes.get(&actor.renewer.node).map(|it| it.description.resources.memory);
+            let score = requests::oom_score(resources, capacity.unwrap_or_default());
+            // The policy of a confined namespace allows no negative score.
+            container.oom_score_adj = if is_unconfined(self.pod.order.confinement.as_ref()) {
+                score
+            } else {
+                score.max(0)
+            };
+        }
         container.pod = Some(Box::new(InPod {
             task,
+            cpu_shares: resources.as_ref().map(requests::cpu_shares),
             sharing,
             outer_mounts,
             message_path: own.message_path.clone(),

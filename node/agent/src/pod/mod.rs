@@ -6,6 +6,7 @@ mod container;
 mod launch;
 mod probes;
 mod report;
+mod requests;
 mod rules;
 mod shared;
 
@@ -24,6 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::rules::Policy;
 use self::shared::{Member, Pod, Stage};
 use crate::container::Order;
+use crate::inputs::collector::is_collector;
 use crate::probe::Origin;
 use crate::task::TaskActor;
 
@@ -48,11 +50,16 @@ impl TaskActor {
                 sleep(RETRY).await;
             }
         };
+        let (node, collector) =
+            (self.renewer.node, self.inputs.as_ref().filter(|_| is_collector(order)));
         let end = tokio::select! {
             biased;
-            _exit = self.runtime.wait(task) => return self.sandbox_lost(),
-            end = live => end,
+            _exit = self.runtime.wait(task) => None,
+            end = live => Some(end),
+            Some(never) = OptionFuture::from(collector.map(|it| it.show_logs(node).boxed())) => match never {},
         };
+        OptionFuture::from(collector.map(|it| it.hide_logs(node).boxed())).await;
+        let Some(end) = end else { return self.sandbox_lost() };
         self.kill(task).await;
         end
     }

@@ -259,6 +259,11 @@ impl Cgroups {
         self.share(group, &name, cpu).and_then(|()| self.fill(group, &name, limits))
     }
 
+    /// Gives a task a CPU weight if the machine can. No limit depends on it.
+    pub(crate) fn weigh(&self, group: &mut Group, task: TaskId, shares: u64) {
+        self.share(group, &task.to_string(), &Cpu { shares: Some(shares), set: None }).ok();
+    }
+
     /// Sets the CPU weight and the CPU set of a task.
     fn share(&self, group: &mut Group, name: &str, cpu: &Cpu) -> Result<(), Failure> {
         let by_v2 = |group: &Group, controller: &str| {

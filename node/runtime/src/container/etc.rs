@@ -12,6 +12,9 @@ use crate::Interface;
 /// The hosts file of a container that does not use the host's network.
 const ALONE: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
 
+/// The first line of that file in a pod, by which programs recognize it.
+const OF_POD: &str = "# Kubernetes-managed hosts file.\n";
+
 /// The host's own files.
 #[derive(Debug, Default)]
 pub(super) struct Host {
@@ -78,6 +81,7 @@ fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &
     let name = name.as_str();
     let mut text = match spec.network {
         Network::Host => of_host.to_owned(),
+        Network::None if spec.pod.is_some() => [OF_POD, ALONE].concat(),
         Network::None => ALONE.to_owned(),
     };
     if !text.is_empty() && !text.ends_with('\n') {
@@ -101,12 +105,15 @@ fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &
         // Programs look up their own host name, and some programs fail if that name does not resolve.
         writeln!(text, "127.0.1.1 {name}").unwrap_or_default();
     }
-    for (name, address) in &spec.hosts {
+    // As in Kubernetes, a pod has the names of an address in one line.
+    let separator = if spec.pod.is_some() { '\t' } else { ' ' };
+    for aliases in spec.hosts.chunk_by(|one, next| spec.pod.is_some() && one.1 == next.1) {
+        let (address, names) = (&aliases[0].1, Vec::from_iter(aliases.iter().map(|it| &*it.0)));
         let address = match spec.network {
             Network::Host if *address == NODE_ADDRESS => IpAddr::from(Ipv4Addr::LOCALHOST),
             Network::Host | Network::None => *address,
         };
-        writeln!(text, "{address} {name}").unwrap_or_default();
+        writeln!(text, "{address}{separator}{}", names.join("\t")).unwrap_or_default();
     }
     text
 }

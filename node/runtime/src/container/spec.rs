@@ -112,6 +112,9 @@ pub struct InPod {
     /// The targets of the mounts that get the mount points of inner mounts, even if they are read-only.
     #[serde(default)]
     pub outer_mounts: Vec<String>,
+    /// The pod's CPU weight, like [`Cpu::shares`]. It is left out where the machine cannot set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_shares: Option<u64>,
     /// The run directory of the sandbox. The runtime sets it.
     #[serde(with = "path_text")]
     pub dir: PathBuf,

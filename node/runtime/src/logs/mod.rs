@@ -8,6 +8,7 @@ mod cursor;
 pub(crate) mod fuzz;
 mod line;
 mod merge;
+mod pod_links;
 mod query;
 mod ring;
 mod spool;
@@ -16,7 +17,8 @@ mod writer;
 
 pub use line::{LogLimits, LogLine, LogStream, MAX_LINE, decode};
 pub use merge::merge_by_time;
+pub use pod_links::{PodLinks, PodLog};
 pub use query::LogQuery;
 pub use spool::{FileForm, LogFile, Spool};
-pub use store::{Error, LogStore};
+pub use store::{DIRECTORY, Error, LogStore};
 pub use writer::LogWriter;

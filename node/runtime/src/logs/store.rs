@@ -19,6 +19,9 @@ use super::query::{self, LogQuery};
 use super::{ring, spool};
 use crate::blocking::Blocking;
 
+/// The name of the store in a data directory.
+pub const DIRECTORY: &str = "logs";
+
 /// Why logs cannot be read or removed. Nothing was changed, except that a removal may be incomplete.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

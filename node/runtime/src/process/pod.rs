@@ -92,6 +92,9 @@ pub(super) fn group(
     } else {
         cgroups.complete(&mut group, launch.task);
     }
+    if let Some(shares) = spec.pod.as_ref().and_then(|it| it.cpu_shares) {
+        cgroups.weigh(&mut group, launch.task, shares);
+    }
     if let Some(dir) = group.unified.as_ref().filter(|_| sandbox.is_some()) {
         // As in Kubernetes, a container that runs out of memory ends as a whole. Only cgroup v2 has this file.
         fs::write(dir.join("memory.oom.group"), "1").ok();
@@ -140,7 +143,7 @@ pub(super) async fn last_message(inner: Arc<Inner>, task: TaskId, or_log: bool) 
             .logs
             .query(task, LogQuery { since, tail: Some(LOG_LINES), ..LogQuery::default() });
         while let Some(Ok(line)) = lines.next().await {
-            text.extend(line.text.iter().chain(b"\n"));
+            text.extend(line.text.iter().chain((!line.partial).then_some(&b'\n')));
             text.drain(..text.len().saturating_sub(LOG_BYTES));
         }
     }
