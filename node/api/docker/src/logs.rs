@@ -109,7 +109,9 @@ impl Format {
             Some(raw) => line.extend_from_slice(raw.as_slice()),
             None => line.extend_from_slice(entry.line.as_bytes()),
         }
-        line.put_u8(b'\n');
+        if !entry.partial {
+            line.put_u8(b'\n');
+        }
         match self.has_frames {
             true => frame(if is_error { STDERR } else { STDOUT }, &line, out),
             false => out.extend_from_slice(&line),
