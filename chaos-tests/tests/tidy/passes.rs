@@ -17,7 +17,7 @@ const ALLOWED: [&str; 8] = [
     "native/src/declarations/manifests.rs",
     "native/src/networks/addresses.rs",
     "kubectl/src/access.rs",
-    "kubectl/src/proxy.rs",
+    "kubectl/src/proxy/mod.rs",
 ];
 
 #[test]

@@ -72,7 +72,7 @@ const LADDER: [(&str, &[Row]); 5] = [
             (READ, "", "secrets"),
             (WRITE, "", "secrets persistentvolumeclaims/data"),
             ("get create", "", "pods/exec pods/attach pods/portforward"),
-            ("get create update patch", "", "pods/proxy services/proxy"),
+            ("get create update patch delete", "", "pods/proxy services/proxy"),
             (WRITE, "apps", APPS),
             (WRITE, "batch", "jobs cronjobs"),
             (WRITE, "autoscaling", "horizontalpodautoscalers"),

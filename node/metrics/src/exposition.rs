@@ -121,6 +121,11 @@ impl Exposition {
         });
     }
 
+    /// Keeps the families whose names are `wanted`.
+    pub fn retain(&mut self, wanted: impl Fn(&str) -> bool) {
+        self.0.retain(|name, _| wanted(name));
+    }
+
     /// The text.
     pub fn render(self, format: Format) -> String {
         let mut text = String::new();

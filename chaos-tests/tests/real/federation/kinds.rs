@@ -51,6 +51,9 @@ async fn kubectl_manages_sites_and_fleets() -> Result<()> {
     hub.says("! kubectl apply -f fleet.yaml", "no approved site").await?;
     hub.says("kubectl label site berlin-7 kind=store region=de", "labeled").await?;
     hub.says("kubectl get sites -l region=de", "berlin-7").await?;
+    let watch = "curl -s --unix-socket $SWARM_DATA_DIR/kube.sock 'http://localhost/apis/swarm/v1/sites?watch=1&timeoutSeconds=1' \
+        -H 'Accept: application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1'";
+    hub.says(watch, r#""kind":"PartialObjectMetadata""#).await?;
     hub.says("! sed s/soak/sook/ fleet.yaml | kubectl apply -f -", "spec.sook").await?;
     hub.says("kubectl apply --dry-run=server -f fleet.yaml && ! kubectl get fleet pos", "NotFound")
         .await?;

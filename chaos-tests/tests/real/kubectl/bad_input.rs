@@ -14,10 +14,7 @@ const APPLY: &str = "application/apply-patch+yaml";
 fn unsupported_input_is_explained_and_refused() -> Result<()> {
     with_node(|node| {
         for (field, note) in [
-            (
-                "deployment.spec.template.spec.runtimeClassName",
-                "Refused: there is one container runtime",
-            ),
+            ("deployment.spec.template.spec.volumes.csi", "Refused: "),
             ("deployment.spec.revisionHistoryLimit", "Differs from Kubernetes: at least one"),
             ("cronjob --recursive", r"image\s+<string> -required-"),
             ("ingress", "unless you install a controller"),

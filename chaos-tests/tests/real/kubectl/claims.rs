@@ -62,7 +62,9 @@ fn a_claim_protects_its_volume_and_a_new_claim_is_empty() -> Result<()> {
         node.soon_says(FILES, "^up$")?;
         node.says("kubectl delete pvc files --wait=false", "stay until .*Deployment/up")?;
         claims_are(node, "", "files Terminating")?;
-        node.says("kubectl annotate pvc files keep=yes", "cancelled")?;
+        node.run("kubectl label pvc files a=b; kubectl apply --server-side -f claim.yaml")?;
+        claims_are(node, "-l a=b", "files Terminating")?;
+        node.says("swarm apply -f claim.yaml", "cancelled")?;
         node.delete("deployment up")?;
         prune(node)?;
         for docker in DOCKERS {

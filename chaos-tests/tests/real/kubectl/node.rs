@@ -118,6 +118,15 @@ impl Node {
         self.shell.block_on(self.cluster.node(0).serving())
     }
 
+    /// Restarts the manager's daemon, which from then on finds the directory `name` at the path `target`.
+    pub(super) fn restart_with_mount(&mut self, name: &str, target: &str) -> Result<()> {
+        self.stop()?;
+        let mount = format!("mount --bind {} {target} && exec \"$@\"", self.path(name).display());
+        let own = ["unshare", "--mount", "sh", "-c", &mount, "sh"].map(str::to_owned);
+        self.cluster.node(0).wrap([self.shell.wrapper(), own.to_vec()].concat());
+        self.restart()
+    }
+
     /// Restarts the daemon with this number as the current program.
     pub(super) fn upgrade(&mut self, number: usize) -> Result<()> {
         self.stop_daemon(number)?;

@@ -76,7 +76,11 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("Event", "v1 events.k8s.io/v1", Same),
     kind("Lease", "coordination.k8s.io/v1", Same),
     kind("PodTemplate", "v1", Same),
-    kind("RuntimeClass", "node.k8s.io/v1", Differs("stored; all pods use the built-in runtime")),
+    kind(
+        "RuntimeClass",
+        "node.k8s.io/v1",
+        Differs("its `scheduling`; all pods use the built-in runtime"),
+    ),
     kind("CSIDriver", "storage.k8s.io/v1", NO_CSI),
     kind("CSINode", "storage.k8s.io/v1", NO_CSI),
     kind("CSIStorageCapacity", "storage.k8s.io/v1", NO_CSI),

@@ -75,7 +75,9 @@ pub use names::{
     REVISION_ANNOTATION, is_dns, is_label_key, is_label_value, pod_name, secret_key,
     template_volume,
 };
-pub use namespace::{counted_kind, has_settings, namespace_settings, quota_limits, quota_status};
+pub use namespace::{
+    count_in, count_of, counted_kind, has_settings, namespace_settings, quota_limits, quota_status,
+};
 pub use object::{KEY_BYTES_MAX, Object, is_manifest, read, read_with};
 pub use object_index::{has_0_11, is_upgraded};
 pub use pod::guest::guest;

@@ -13,6 +13,8 @@ use swarm_model::view::View;
 
 use crate::quantity;
 
+const NODE_PORTS: &str = "services.nodeports";
+const LOAD_BALANCERS: &str = "services.loadbalancers";
 const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
 
 /// The objects of one kind in a namespace.
@@ -178,6 +180,9 @@ fn used(key: &str, all: Amounts) -> Option<String> {
 
 /// The stored kind whose objects a key of `spec.hard` counts, like `secrets` or `count/jobs.batch`.
 pub fn counted_kind(key: &str) -> Option<&str> {
+    if matches!(key, NODE_PORTS | LOAD_BALANCERS) {
+        return Some("Service");
+    }
     let name = key.strip_prefix("count/").unwrap_or(key);
     let (plural, group) = name.split_once('.').unwrap_or((name, ""));
     let built_in = crate::kinds::recorded_kinds().find(|(kind, version)| {
@@ -189,6 +194,33 @@ pub fn counted_kind(key: &str) -> Option<&str> {
     });
     let custom = (name != key && group.contains('.')).then_some(name);
     built_in.map(|it| it.0).or(custom).filter(|it| *it != "Pod")
+}
+
+/// How much `object` counts for a key of its [kind](counted_kind).
+pub fn count_of(key: &str, object: &Value) -> usize {
+    let spec = &object["spec"];
+    let ports = spec["ports"].as_array().into_iter().flatten();
+    let allocates = spec["allocateLoadBalancerNodePorts"] != false;
+    match (key, spec["type"].as_str()) {
+        (NODE_PORTS, Some("NodePort")) => ports.count(),
+        (NODE_PORTS, Some("LoadBalancer")) => {
+            ports.filter(|it| allocates || it["nodePort"].as_u64() > Some(0)).count()
+        }
+        (LOAD_BALANCERS, Some("LoadBalancer")) => 1,
+        (NODE_PORTS | LOAD_BALANCERS, _) => 0,
+        _ => 1,
+    }
+}
+
+/// The same for all objects of a namespace.
+pub fn count_in(view: &View, namespace: &str, key: &str) -> Option<usize> {
+    let all = view.resources.of_kind(counted_kind(key)?, Some(namespace));
+    Some(match key {
+        NODE_PORTS | LOAD_BALANCERS => {
+            all.map(|it| count_of(key, &it.spec.body.parse().unwrap_or_default())).sum()
+        }
+        _ => all.count(),
+    })
 }
 
 /// The quota of a namespace as the `spec.hard` of a ResourceQuota, without its storage.
@@ -208,9 +240,8 @@ pub fn quota_limits(record: &NamespaceRecord) -> Map<String, Value> {
 /// The status of a ResourceQuota.
 pub fn quota_status(quota: &Value, view: &View, namespace: &Namespace) -> Value {
     let all = view.quota_used(namespace);
-    let count = |kind| view.resources.of_kind(kind, Some(namespace.as_str())).count().to_string();
+    let count = |key| Some(count_in(view, namespace.as_str(), key)?.to_string());
     let keys = quota["spec"]["hard"].as_object().into_iter().flat_map(Map::keys);
-    let used =
-        keys.filter_map(|it| Some((it, used(it, all).or(counted_kind(it).map(count))?))).into_map();
+    let used = keys.filter_map(|it| Some((it, used(it, all).or_else(|| count(it))?))).into_map();
     json!({"hard": quota["spec"]["hard"], "used": used})
 }

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::edit::Query;
 use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
+use swarm_model::object::Declaration as _;
 use swarm_model::resource::ResourceSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
+use swarm_model::volume::VolumeSpec;
 
 use crate::finding::Finding;
 use crate::names::Key;
@@ -70,9 +72,13 @@ impl Changes {
         self.removed_resources.clear();
     }
 
-    /// Drops the volumes and the warning about a cancelled deletion, so that the deletion of a claim continues.
-    pub fn keep_deletion(&mut self) {
-        self.objects.retain(|it| it.kind() != Kind::Volume);
+    /// Drops the volumes that are being deleted, and the warning about a cancelled deletion, so that the deletion
+    /// of a claim continues.
+    pub fn keep_deletion(&mut self, view: &View) {
+        self.objects.retain(|it| {
+            let stored = view.object_from(it.home(), it.kind(), it.name().as_str());
+            stored.and_then(|it| VolumeSpec::of(&it.spec)).is_none_or(|it| it.released_at.is_none())
+        });
         self.warnings.retain(|it| it.reason != DELETION_CANCELLED);
     }
 }

@@ -41,6 +41,7 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
     let [name, part] = [0, 1].map(|at| rest.get(at).copied().unwrap_or_default());
     let verb = match call.method {
         _ if SESSIONS.contains(&part) => CREATE,
+        Method::GET | Method::HEAD if part == "proxy" => GET,
         Method::GET if call.is("watch") => WATCH,
         Method::GET if name.is_empty() => LIST,
         Method::GET => GET,
@@ -68,7 +69,7 @@ pub(crate) fn admit(call: &mut Call) -> Result<(), Error> {
         };
     call.node.0 = call.node.0.admit_named(&action, spans_namespaces)?;
     // The handlers would apply these verbs to the whole object.
-    if !part.is_empty() && (verb == WATCH || verb == DELETE) {
+    if !matches!(part, "" | "proxy") && (verb == WATCH || verb == DELETE) {
         return Err(Error::unsupported(format!("the subresource {part} has no verb {verb}")));
     }
     if !action.is_read() && !SESSIONS.contains(&part) {

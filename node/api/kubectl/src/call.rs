@@ -29,8 +29,6 @@ pub(crate) struct Call {
     pub(crate) media: String,
     /// The name of the client's program, like `kubectl`.
     pub(crate) program: String,
-    /// Whether the client asks for a table, as `kubectl get` does.
-    pub(crate) wants_table: bool,
     pub(crate) body: Bytes,
     /// The request head, exactly as the client sent it.
     pub(crate) head: http::request::Parts,
@@ -60,7 +58,6 @@ impl Call {
             query: pairs.map(|(name, value)| (name.to_owned(), decode_query(value))).collect(),
             media: text(header::CONTENT_TYPE).split(';').next().unwrap_or_default().to_owned(),
             program: text(header::USER_AGENT).chars().take_while(|c| *c != '/').take(128).collect(),
-            wants_table: text(header::ACCEPT).contains("as=Table"),
             method: head.method.clone(),
             body,
             head,
@@ -102,6 +99,12 @@ impl Call {
         let pairs = self.head.uri.query().unwrap_or_default().split('&');
         let values = pairs.filter_map(|it| it.strip_prefix(name)?.strip_prefix('='));
         values.map(decode_query).collect()
+    }
+
+    /// Whether the client accepts an answer that is no table.
+    pub(crate) fn accepts_objects(&self) -> bool {
+        let accepted = self.head.headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
+        accepted.unwrap_or_default().split(',').any(|it| !it.contains("as=Table"))
     }
 
     /// Whether the request is a dry run.

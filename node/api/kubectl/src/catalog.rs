@@ -20,6 +20,7 @@ const CATEGORIES: &str = "Pod=all Service=all DaemonSet=all Job=all CronJob=all 
 /// begins with that version. Without it, `kubectl drain` deletes pods instead of evicting them.
 const VIRTUAL: &str = "\
 v1 namespaces/finalize Namespace update
+v1 nodes/proxy NodeProxyOptions get
 v1 pods/attach PodAttachOptions create get
 v1 pods/ephemeralcontainers Pod get patch update
 v1 pods/eviction policy/v1/Eviction create

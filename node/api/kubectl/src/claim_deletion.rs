@@ -211,8 +211,8 @@ async fn of_claim(
     }
     let users: Vec<_> = services(&snapshot.view, volume.id).map(|it| title(it)).collect();
     let warning = format!(
-        "the claim and its data stay until their users are deleted: {}; to cancel the deletion, change any \
-         annotation of the claim",
+        "the claim and its data stay until their users are deleted: {}; to cancel the deletion, apply the \
+         claim with `swarm apply`",
         users.join(", ")
     );
     let warnings = Vec::from_iter((!users.is_empty()).then_some(warning));

@@ -81,6 +81,8 @@ pub(crate) struct Edit {
     /// The name of the field manager.
     pub(crate) manager: String,
     pub(crate) unknown: Unknown,
+    /// A message for each field that the body has twice.
+    pub(crate) duplicates: Vec<String>,
     /// The revision of the cluster at the time of the request.
     pub(crate) revision: u64,
     /// The time of the request.
@@ -137,7 +139,10 @@ fn parse(media: &str, body: &[u8]) -> Result<Value, Error> {
 /// When the text is invalid, or does not contain exactly one object.
 pub(crate) fn only(text: &str, namespace: &str) -> Result<Object, Error> {
     let objects = swarm_kube::read("request", text, namespace).map_err(|it| {
-        Error::bad(format!("the body cannot be read: line {}: {}", it.line, it.reason))
+        let repeated = it.reason.split_once(" occurs twice");
+        let why = repeated
+            .map_or(it.reason.clone(), |(name, _)| format!("key {name} already set in map"));
+        Error::bad(format!("the body cannot be read: line {}: {why}", it.line))
     })?;
     let [object] = objects.try_into().map_err(|all: Vec<Object>| several(all.len()))?;
     Ok(object)
@@ -398,17 +403,18 @@ impl Edit {
         const NAMED_MAX: usize = 100;
         let found = conform(target, object).and_then(|mut unknown| {
             unknown.truncate(NAMED_MAX);
-            let all = unknown.join(", ");
-            match (self.unknown, self.verb) {
-                _ if unknown.is_empty() => Ok(unknown),
-                (_, Verb::Apply { .. }) => {
-                    Err(field_managers::untyped(&format!("field not declared in schema: {all}")))
-                }
-                (Unknown::Strict, _) => {
-                    Err(undecodable(target, &format!("strict decoding error: {all}")))
-                }
-                (Unknown::Warn, _) => Ok(unknown),
-                (Unknown::Ignore, _) => Ok(Vec::new()),
+            if matches!(self.verb, Verb::Apply { .. }) && !unknown.is_empty() {
+                let all = Vec::from_iter(unknown.iter().map(|it| undeclared(it)));
+                return Err(field_managers::untyped(&all.join(", ")));
+            }
+            unknown.extend_from_slice(&self.duplicates);
+            match self.unknown {
+                Unknown::Strict if !unknown.is_empty() => Err(undecodable(
+                    target,
+                    &format!("strict decoding error: {}", unknown.join(", ")),
+                )),
+                Unknown::Strict | Unknown::Warn => Ok(unknown),
+                Unknown::Ignore => Ok(Vec::new()),
             }
         });
         let is_patch = matches!(self.verb, Verb::Merge { .. } | Verb::JsonPatch);
@@ -446,6 +452,13 @@ impl Edit {
             _ => Err(conflict(target, MODIFIED)),
         }
     }
+}
+
+/// A message of [`conform`] in the words of server-side apply.
+fn undeclared(message: &str) -> String {
+    let quoted = message.split_once('"').and_then(|(_, rest)| rest.split_once('"'));
+    let (path, hint) = quoted.unwrap_or((message, ""));
+    format!(".{path}: field not declared in schema{hint}")
 }
 
 /// The type and the name of an object.

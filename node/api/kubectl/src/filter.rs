@@ -10,8 +10,9 @@ use crate::reply::Error;
 use crate::resource::{Resource, Target};
 use crate::selector::{self, Rule, Test};
 
-/// A rule, the path of the value that it judges, and what stands for a missing value.
-type Condition = (Rule, Vec<String>, Option<&'static str>);
+/// A rule, the paths of the value that it judges, and what stands for a missing value. The first path with a
+/// value counts.
+type Condition = (Rule, Vec<Vec<String>>, Option<&'static str>);
 
 /// The conditions that an object has to meet.
 #[derive(Debug, Default)]
@@ -72,10 +73,12 @@ impl Filter {
     }
 
     fn holds(&self, field: &dyn Fn(&[String]) -> Option<Value>) -> bool {
-        self.conditions.iter().all(|(rule, path, omitted)| match field(path) {
-            Some(Value::String(text)) => rule.allows(Some(&text)),
-            Some(Value::Null) | None => rule.allows(*omitted),
-            Some(other) => rule.allows(Some(&other.to_string())),
+        self.conditions.iter().all(|(rule, paths, omitted)| {
+            match paths.iter().filter_map(|it| field(it)).find(|it| !it.is_null()) {
+                Some(Value::String(text)) => rule.allows(Some(&text)),
+                None => rule.allows(*omitted),
+                Some(other) => rule.allows(Some(&other.to_string())),
+            }
         })
     }
 }
@@ -131,14 +134,15 @@ fn of_fields(resource: &Resource, rules: Vec<Rule>) -> Result<Vec<Condition>, Er
                 )));
             }
             field if resource.custom().is_some() => (field.to_owned(), ""),
-            "source" => ("source.component".to_owned(), ""),
+            "source" => ("source.component reportingComponent".to_owned(), ""),
             "reportingController" => ("reportingComponent".to_owned(), ""),
             "status.successful" => ("status.succeeded".to_owned(), "0"),
             field @ "status.replicas" => (field.to_owned(), "0"),
             field @ ("spec.hostNetwork" | "spec.unschedulable") => (field.to_owned(), "false"),
             field => (field.replace("regarding", "involvedObject"), ""),
         };
-        Ok((rule, path.split('.').map(String::from).collect(), Some(omitted)))
+        let paths = path.split(' ').map(|it| it.split('.').map(String::from).collect());
+        Ok((rule, paths.collect(), Some(omitted)))
     };
     rules.into_iter().map(located).collect()
 }

@@ -80,7 +80,15 @@ fn patched(verb: Verb, media: &str, bytes: &[u8]) -> bool {
     let target = target.expect("the kind is built in");
     let edit = |verb, body, manager: &str| {
         let (manager, now) = (manager.to_owned(), String::new());
-        Edit { verb, body, manager, unknown: Unknown::Warn, revision: 1, now }
+        Edit {
+            verb,
+            body,
+            manager,
+            duplicates: Vec::new(),
+            unknown: Unknown::Warn,
+            revision: 1,
+            now,
+        }
     };
     let old = edit(Verb::Create, deployment(), "a").apply_to(&target, None).expect("is valid");
     edit(verb, body, "b").apply_to(&target, Some(&old.object)).is_ok()

@@ -9,9 +9,10 @@ use crate::call::Call;
 use crate::edit::{self, Edit, Existing, Verb};
 use crate::filter::Filter;
 use crate::hub_watch::{self, Source};
+use crate::output::Output;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::{show, write};
+use crate::write;
 
 /// How often a change is computed again after another one came first.
 const TRIES: usize = 4;
@@ -48,21 +49,19 @@ async fn find(call: &Call, kind: HubKind, target: &Target) -> Result<Option<Valu
 async fn read(call: &Call, kind: HubKind, target: Target) -> Result<Reply, Error> {
     let source =
         Source { node: call.node.clone(), kind, filter: Filter::of(call, &target)?, target };
-    let items = source.objects().await?;
+    let mut output = Output::of(call, &source.target.resource)?;
+    let mut items = source.objects().await?;
     if call.is("watch") {
-        return Ok(hub_watch::start(call, source, items));
+        return Ok(hub_watch::start(call, source, output, items));
     }
-    let (target, metadata) =
-        (source.target, json!({"resourceVersion": hub_watch::version(&items).to_string()}));
-    Ok(reply::ok(&match (target.name.is_empty(), &items[..]) {
-        (false, []) => return Err(target.not_found()),
-        _ if call.wants_table => show::table(target.resource.kind(), items, metadata),
-        (false, [object, ..]) => object.clone(),
-        (true, _) => json!({
-            "kind": format!("{}List", target.resource.kind()), "apiVersion": target.resource.version(),
-            "metadata": metadata, "items": items,
-        }),
-    }))
+    if !source.target.name.is_empty() {
+        let object = items.pop().ok_or_else(|| source.target.not_found())?;
+        return Ok(reply::ok(&output.single(object)));
+    }
+    let mut list = output.head(json!({"resourceVersion": hub_watch::version(&items).to_string()}));
+    let field = if output.is_table { "rows" } else { "items" };
+    list[field] = items.into_iter().map(|it| output.entry(it)).collect();
+    Ok(reply::ok(&list))
 }
 
 async fn change(call: &Call, kind: HubKind, target: &Target, edit: &Edit) -> Result<Reply, Error> {

@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 use crate::call::Call;
 use crate::filter::Filter;
 use crate::node::Node;
+use crate::output::Output;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::show;
 
 /// The shortest pause between comparisons. A watch of many objects works for at most a twentieth of the time.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -54,18 +54,15 @@ pub(crate) fn version(objects: &[Value]) -> u64 {
 
 struct Watch {
     source: Source,
-    wants_table: bool,
+    output: Output,
     /// The objects that the client has, as JSON by UID.
     sent: BTreeMap<String, String>,
     pause: Duration,
 }
 
-pub(crate) fn start(call: &Call, source: Source, objects: Vec<Value>) -> Reply {
+pub(crate) fn start(call: &Call, source: Source, output: Output, objects: Vec<Value>) -> Reply {
     let (since, now) = (call.get("resourceVersion").parse().unwrap_or(0_u64), version(&objects));
-    let resource = source.target.resource.clone();
-    let (kind, version) = (resource.kind(), resource.version());
-    let mut watch =
-        Watch { source, wants_table: call.wants_table, sent: BTreeMap::new(), pause: PAUSE };
+    let mut watch = Watch { source, output, sent: BTreeMap::new(), pause: PAUSE };
     if since != 0 && !call.is("sendInitialEvents") {
         if since >> HALF != now >> HALF {
             let status =
@@ -80,8 +77,7 @@ pub(crate) fn start(call: &Call, source: Source, objects: Vec<Value>) -> Reply {
     if call.is("sendInitialEvents") {
         let end = json!({"k8s.io/initial-events-end": "true"});
         let metadata = json!({"resourceVersion": now.to_string(), "annotations": end});
-        first +=
-            &event("BOOKMARK", &json!({"kind": kind, "apiVersion": version, "metadata": metadata}));
+        first += &event("BOOKMARK", &watch.output.bookmark(metadata));
     }
     let seconds: u32 =
         call.get("timeoutSeconds").parse().ok().filter(|it| *it > 0).unwrap_or(u32::MAX);
@@ -121,10 +117,6 @@ impl Watch {
         }
         let gone =
             before.values().map(|it| ("DELETED", serde_json::from_str(it).unwrap_or_default()));
-        let shown = |object| match self.wants_table {
-            true => show::table(self.source.target.resource.kind(), vec![object], json!({})),
-            false => object,
-        };
-        gone.chain(changes).map(|(what, object)| event(what, &shown(object))).collect()
+        gone.chain(changes).map(|(what, object)| event(what, &self.output.single(object))).collect()
     }
 }

@@ -234,7 +234,7 @@ impl Review {
 
 /// Whether an object decides about the admission of others.
 fn is_rule(key: &ResourceKey) -> bool {
-    matches!(&*key.kind, DEFINITION | "LimitRange" | "ResourceQuota")
+    matches!(&*key.kind, DEFINITION | "LimitRange" | "ResourceQuota" | "RuntimeClass")
 }
 
 /// The object of a manifest, with what the server and controllers have added to `old`.

@@ -3,7 +3,7 @@
 
 use http::StatusCode;
 use serde_json::Value;
-use swarm_kube::{WORKLOADS, counted_kind, thousandths};
+use swarm_kube::{WORKLOADS, count_in, count_of, counted_kind, thousandths};
 use swarm_model::view::View;
 
 use crate::reply::Error;
@@ -11,6 +11,15 @@ use crate::resource::Target;
 use crate::stored::{self, items, set, text};
 
 const CLAIM: &str = "PersistentVolumeClaim";
+
+/// The pointer to the spec of the pods in an object of `kind`.
+pub(crate) fn pod_spec(kind: &str) -> Option<&'static str> {
+    match kind {
+        "Pod" => Some("/spec"),
+        "CronJob" => Some("/spec/jobTemplate/spec/template/spec"),
+        _ => WORKLOADS.contains(&kind).then_some("/spec/template/spec"),
+    }
+}
 
 /// Where an object has the spec that LimitRanges are about, and their entries; `None` if that spec is unchanged.
 fn ranges(
@@ -21,9 +30,8 @@ fn ranges(
 ) -> Option<(&'static str, Vec<Value>)> {
     let at = match target.resource.kind() {
         "Pod" if old.is_some() => return None,
-        "Pod" | CLAIM => "/spec",
-        "CronJob" => "/spec/jobTemplate/spec/template/spec",
-        kind => WORKLOADS.contains(&kind).then_some("/spec/template/spec")?,
+        CLAIM => "/spec",
+        kind => pod_spec(kind)?,
     };
     let all = view.resources.of_kind("LimitRange", Some(&target.namespace));
     let all =
@@ -95,7 +103,7 @@ pub(crate) fn check(
             _ => None,
         }
     });
-    match excess.or_else(|| old.is_none().then(|| surplus(view, target)).flatten()) {
+    match excess.or_else(|| surplus(view, target, new, old)) {
         Some(why) => Err(target.error(StatusCode::FORBIDDEN, &format!("is forbidden: {why}"))),
         None => Ok(()),
     }
@@ -146,13 +154,16 @@ pub(crate) fn counts(view: &View, kind: &str, namespace: &str) -> Vec<(String, S
     all
 }
 
-fn surplus(view: &View, target: &Target) -> Option<String> {
+fn surplus(view: &View, target: &Target, new: &Value, old: Option<&Value>) -> Option<String> {
     let (kind, namespace) = (target.resource.kind(), &*target.namespace);
-    let (name, key, most) = counts(view, kind, namespace).into_iter().min_by_key(|it| it.2)?;
-    let used = view.resources.of_kind(kind, Some(namespace)).count();
-    (used as u128 >= most).then(|| {
-        format!(
-            "exceeded quota: {name}, requested: {key}=1, used: {key}={used}, limited: {key}={most}"
-        )
+    if old.is_some() && kind != "Service" {
+        return None;
+    }
+    counts(view, kind, namespace).into_iter().find_map(|(name, key, most)| {
+        let added = count_of(&key, new).saturating_sub(old.map_or(0, |it| count_of(&key, it)));
+        let used = count_in(view, namespace, &key).filter(|_| added > 0)?;
+        ((used + added) as u128 > most).then(|| {
+            format!("exceeded quota: {name}, requested: {key}={added}, used: {key}={used}, limited: {key}={most}")
+        })
     })
 }

@@ -7,7 +7,7 @@ use swarm_kube::{add_plain_schemas, add_schemas};
 use crate::openapi_v2;
 use crate::reply::{self, Reply};
 use crate::resource::Resource;
-use crate::structural::{EMBEDDED, IMPLICIT};
+use crate::structural::{EMBEDDED, PRESERVES};
 
 const PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 const METADATA: &str = "#/components/schemas/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
@@ -39,6 +39,13 @@ pub(crate) fn answer(mut all: Vec<Resource>, path: &[&str], accepted: &str) -> O
     };
     let mut schemas = Map::new();
     add_plain_schemas(&mut schemas, None);
+    if let Some(metadata) = METADATA.rsplit('/').next().and_then(|it| schemas.get_mut(it)) {
+        for (field, about) in
+            include_str!("metadata.txt").lines().filter_map(|it| it.split_once(' '))
+        {
+            metadata["properties"][field]["description"] = about.into();
+        }
+    }
     for it in all.iter().filter(|it| it.custom().is_none()) {
         match is_v2 {
             true => add_plain_schemas(&mut schemas, Some((it.kind(), it.version()))),
@@ -46,7 +53,8 @@ pub(crate) fn answer(mut all: Vec<Resource>, path: &[&str], accepted: &str) -> O
         }
     }
     let paths = all.clone().into_iter().flat_map(move |it| paths(&it, is_v2));
-    let schemas = schemas.into_iter().chain(all.into_iter().filter_map(|it| custom_schema(&it)));
+    let schemas =
+        schemas.into_iter().chain(all.into_iter().filter_map(move |it| custom_schema(&it, is_v2)));
     let schemas = schemas.map(move |(name, mut schema)| {
         if is_v2 {
             openapi_v2::downgrade(&mut schema);
@@ -125,10 +133,17 @@ fn paths(resource: &Resource, is_v2: bool) -> [(String, Value); 2] {
     })
 }
 
-fn custom_schema(resource: &Resource) -> Option<(String, Value)> {
+fn custom_schema(resource: &Resource, is_v2: bool) -> Option<(String, Value)> {
     let (mut schema, (group, version)) = (resource.custom()?.whole_schema(), resource.group());
+    // Clients of version 2 would refuse the fields that the schema lacks.
+    let is_open = is_v2 && schema[PRESERVES] == true;
+    if is_open {
+        schema = json!({"type": "object"});
+    }
     schema.as_object_mut()?.insert(KIND.to_owned(), json!([kind_of(resource)]));
-    add_implicit(&mut schema);
+    if !is_open {
+        add_implicit(&mut schema);
+    }
     let name: Vec<&str> = group.rsplit('.').chain([version, resource.object_kind()]).collect();
     Some((name.join("."), schema))
 }
@@ -141,38 +156,12 @@ fn add_implicit(schema: &mut Value) {
     let Value::Object(all) = schema.entry("properties").or_insert_with(|| json!({})) else {
         return;
     };
-    for name in IMPLICIT {
-        let own = if name == "metadata" {
-            json!({"allOf": [{"$ref": METADATA}]})
-        } else {
-            json!({"type": "string"})
-        };
-        all.insert(name.to_owned(), own);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_schemas_say_what_each_field_does() {
-        let reply = answer(Resource::all_built_in().collect(), &["v3", "api", "v1"], "").unwrap();
-        let document: Value = serde_json::from_slice(
-            &http_body_util::BodyExt::collect(reply).await.unwrap().to_bytes(),
-        )
-        .unwrap();
-        let about = |path: &str| {
-            let pod = &document["components"]["schemas"]["Pod.Pod"];
-            let field = path.split('.').fold(pod, |at, name| {
-                let target = at.get("items").unwrap_or(at)["allOf"][0]["$ref"].as_str();
-                &target.and_then(|it| document.pointer(&it[1..])).unwrap_or(at)["properties"][name]
-            });
-            field["description"].as_str().unwrap_or_default()
-        };
-        assert_eq!(about("spec.containers.image"), "Honoured as in Kubernetes.");
-        assert!(about("spec.volumes.iscsi.lun").starts_with("Refused: "));
-        assert!(document.to_string().contains("Ignored with a warning: "));
-        assert!(!document.to_string().contains("unknown field"));
-    }
+    let text = |about| json!({"type": "string", "description": about});
+    let about = "Standard object's metadata.";
+    all.insert("metadata".to_owned(), json!({"allOf": [{"$ref": METADATA}], "description": about}));
+    all.insert(
+        "apiVersion".to_owned(),
+        text("APIVersion defines the group and the version of the schema."),
+    );
+    all.insert("kind".to_owned(), text("Kind names the type of the object."));
 }

@@ -38,10 +38,11 @@ pub(crate) fn downgrade(schema: &mut Value) {
         field["nullable"] != true && field["default"].is_null()
     });
     let Value::Object(fields) = schema else { return };
-    fields.retain(|name, _| match name.as_str() {
+    fields.retain(|name, value| match name.as_str() {
         "items" | "properties" => !is_open,
         "type" => !is_untyped,
-        "description" | "default" | "nullable" | "required" => false,
+        "description" => value != "",
+        "default" | "nullable" | "required" => false,
         name => !JUNCTORS.contains(&name),
     });
     fields.extend(reference.map(|it| ("$ref".to_owned(), it.into())));
@@ -86,6 +87,7 @@ fn message(value: &Value, extensions: usize) -> Vec<u8> {
         out.extend(match name.as_str() {
             "$ref" => texts(&[1], value),
             "format" => texts(&[2], value),
+            "description" => texts(&[4], value),
             "consumes" => texts(&[7], value),
             "parameters" => {
                 items(value).iter().flat_map(|it| field(&[8, 1, 2, 3], &query(it))).collect()

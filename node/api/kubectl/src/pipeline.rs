@@ -48,7 +48,7 @@ fn add_ingress_class(review: &Review<'_>, new: &mut Value) {
     }
 }
 
-/// Completes and checks `new`, which has its defaults. Returns whether a webhook or a LimitRange has changed it.
+/// Completes and checks `new`, which has its defaults. Returns whether the admission has changed it.
 ///
 /// # Errors
 /// When the object is invalid, or a webhook refuses it.
@@ -72,7 +72,8 @@ pub(crate) async fn admit(
     let mut scale = old_scale.as_ref().map(|_| edit::scale(target, new)).transpose()?;
     let review = Review { old: old_scale.as_ref().or(old), ..*review };
     let is_mutated = namespace_limits::add_defaults(view, target, new, old)
-        | admission::mutate(&review, scale.as_mut().unwrap_or(new), warnings).boxed().await?;
+        | admission::mutate(&review, scale.as_mut().unwrap_or(new), warnings).boxed().await?
+        | crate::runtime_class::admit(view, target, new, old)?;
     if is_mutated {
         scale.iter().for_each(|it| edit::set_scale(target, new, it));
         crate::field_types::check_size(new).map_err(Error::internal)?;

@@ -6,6 +6,8 @@ use serde_json::{Map, Value, json};
 use swarm_kube::schema::{self, Member};
 use swarm_model::units::Timestamp;
 use swarm_native::Weight;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// The first bytes of a body.
 pub(crate) const MAGIC: &[u8] = b"k8s\0";
@@ -165,8 +167,8 @@ fn weigh_value(form: &str, wire: Wire<'_>, depth: usize, weight: &mut Weight) {
     let mut previous = None;
     while !bytes.is_empty()
         && let Ok((number, wire)) = field(&mut bytes)
-        && let Some(member) = members.iter().find(|it| it.number == number)
     {
+        let Some(member) = members.iter().find(|it| it.number == number) else { continue };
         let is_map = member.form.starts_with("{}");
         if previous.replace(number) != Some(number) && member.form != member.item() {
             *weight += Weight { values: 1, maps: is_map.into(), text: 0 };
@@ -201,8 +203,9 @@ fn value(form: &str, wire: Wire<'_>, depth: usize) -> Result<Value, String> {
         "time" | "microtime" => match parts(wire, "Time")? {
             [None, _] => Value::Null,
             [seconds, nanos] => {
-                let seconds = u64::try_from(int(seconds)?).unwrap_or_default();
-                let whole = time(Timestamp::from_millis(seconds.saturating_mul(1000)));
+                let moment = OffsetDateTime::from_unix_timestamp(int(seconds)?).ok();
+                let whole = moment.and_then(|it| it.format(&Rfc3339).ok());
+                let whole = whole.ok_or("a time is outside of the years 0 to 9999")?;
                 let fraction = format!(".{:06}Z", int(nanos)? / 1000);
                 if form == "time" { whole } else { whole.replace('Z', &fraction) }.into()
             }
@@ -234,8 +237,20 @@ fn add_fields(
     let members = schema::members(message).unwrap_or_default();
     while !bytes.is_empty() {
         let (number, wire) = field(&mut bytes)?;
-        let member = members.iter().find(|it| it.number == number);
-        let member = member.ok_or_else(|| unknown(number, message))?;
+        let Some(member) = members.iter().find(|it| it.number == number) else {
+            // A gap in the numbers is a removed field, which older clients send even if it is unset. The zero of
+            // a newer field may be a setting.
+            let is_removed = members.iter().any(|it| it.number > number);
+            match wire {
+                Wire::Varint(0) | Wire::Bytes([]) if is_removed => continue,
+                _ if is_removed => {
+                    return Err(format!(
+                        "field number {number} of {message} was removed from Kubernetes"
+                    ));
+                }
+                _ => return Err(unknown(number, message)),
+            }
+        };
         if member.is_inline() {
             add_fields(fields, member.form, wire.bytes()?, depth)?;
         } else {
@@ -321,6 +336,23 @@ mod tests {
             object(&body("apps/v1", "Deployment", &[&spec])).expect("is read")["spec"],
             want
         );
+    }
+
+    #[test]
+    fn a_removed_field_is_skipped_unless_it_has_a_value_and_hides_no_weight() {
+        let labels = [sized(11, &[&sized(1, &[b"a"])]), sized(11, &[&sized(1, &[b"b"])])].concat();
+        let with = |removed: &[u8]| body("v1", "ConfigMap", &[&sized(1, &[removed, &labels])]);
+        assert_eq!(object(&with(&sized(15, &[]))), Ok(object(&with(&[])).expect("is read")));
+        assert_eq!(weigh(&with(&sized(15, &[]))).values, weigh(&with(&[])).values);
+        let why = object(&with(&sized(15, &[b"east"]))).expect_err("has a value");
+        assert!(why.ends_with("15 of ObjectMeta was removed from Kubernetes"), "{why}");
+    }
+
+    #[test]
+    fn a_time_may_be_before_1970() {
+        let acquired = sized(3, &[b"\x08", &[0xff; 9], b"\x01"]);
+        let lease = object(&body("coordination.k8s.io/v1", "Lease", &[&sized(2, &[&acquired])]));
+        assert_eq!(lease.expect("is read")["spec"]["acquireTime"], "1969-12-31T23:59:59.000000Z");
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! The objects that every Kubernetes cluster has. They are stored with the first request of a client, so a cluster
-//! that has no such client has none of them. Once a user changes one, it is the user's.
+//! that has no such client has none of them. Once a user changes one, it is the user's, except for the CA.
 
 use serde_json::{Value, json};
 use swarm_kube::links;
 use swarm_model::edit::{Edit, Query};
-use swarm_model::resource::ResourceKey;
+use swarm_model::resource::{Resource, ResourceKey};
 use swarm_model::view::View;
 
 use crate::node::Node;
@@ -128,11 +128,30 @@ fn members(node: &Node, view: &View, namespace: &str, may_create: bool) -> Vec<E
             (ResourceKey::new(kind, namespace, name), json!({"apiVersion": "v1"}));
         if kind == "ConfigMap" {
             // The CA is created with the first pod, or when the port is opened.
-            set(&mut object, &["data", "ca.crt"], node.0.authority().unwrap_or_default().into());
+            let authority = node.0.authority().unwrap_or_default();
+            if let Some(edit) = view.resources.get(&key).and_then(|it| restored(it, &authority)) {
+                return Some(edit);
+            }
+            set(&mut object, &["data", "ca.crt"], authority.into());
         }
         put(node, view, &key, object).filter(|_| may_create || view.resources.get(&key).is_some())
     };
     MEMBERS.into_iter().filter_map(member).collect()
+}
+
+/// The edit that puts the CA back into a ConfigMap that a client has written, such as a copy from another cluster.
+/// One of a set or from before 0.10.0 stays as it was declared.
+fn restored(record: &Resource, authority: &str) -> Option<Edit> {
+    let (spec, mut body) = (&record.spec, stored::body(record));
+    let is_exempt = links::is_provided(spec) || links::is_former(spec) || spec.set.is_some();
+    if is_exempt || body["data"]["ca.crt"] == authority {
+        return None;
+    }
+    set(&mut body, &["data", "ca.crt"], authority.into());
+    Some(Edit::PutResource {
+        id: record.id,
+        spec: Box::new(store::spec(&spec.key, Some(record), &body)),
+    })
 }
 
 /// The edit that stores an object, unless it is stored already, or belongs to a user.

@@ -70,6 +70,9 @@ async fn route(call: Call) -> Result<Reply, Error> {
         ["readyz"] if call.method == Method::GET => {
             return ready(&call.node).await;
         }
+        ["api", "v1", "nodes", name, "proxy", rest @ ..] => {
+            return crate::proxy::of_node(&call, name, rest).boxed().await;
+        }
         ["api" | "apis", ..] => discovery::target(&call).await,
         _ => None,
     };

@@ -91,14 +91,15 @@ pub(crate) fn premises(view: &View, key: &ResourceKey) -> Vec<Query> {
     if key.kind == "NetworkPolicy" && view.is_tenant(&key.home()) {
         all.push(Query::Kind { kind: key.kind.clone(), namespace: Some(key.namespace.clone()) });
     }
-    // Nothing is created while its namespace or its definition is being deleted, or beyond a quota.
-    if view.resources.get(key).is_none() {
-        if !crate::namespace_limits::counts(view, &key.kind, &key.namespace).is_empty() {
-            all.push(Query::Kind {
-                kind: key.kind.clone(),
-                namespace: Some(key.namespace.clone()),
-            });
-        }
+    // Nothing exceeds a quota. A change of a Service can add ports.
+    let is_new = view.resources.get(key).is_none();
+    if (is_new || key.kind == "Service")
+        && !crate::namespace_limits::counts(view, &key.kind, &key.namespace).is_empty()
+    {
+        all.push(Query::Kind { kind: key.kind.clone(), namespace: Some(key.namespace.clone()) });
+    }
+    // Nothing is created while its namespace or its definition is being deleted.
+    if is_new {
         let definition = key.kind.contains('.').then_some((crate::definition::KIND, &key.kind));
         let parents = definition.into_iter().chain([("Namespace", &key.namespace)]);
         all.extend(parents.map(|(kind, name)| Query::Resource(ResourceKey::new(kind, "", name))));

@@ -35,6 +35,9 @@ pub(crate) fn causes(target: &Target, new: &Value, old: Option<&Value>) -> Vec<C
     }
     labels(&new["metadata"], &before["metadata"], &mut found);
     lifecycle(target, &new["metadata"], &before["metadata"], &mut found);
+    if let Some(at) = crate::namespace_limits::pod_spec(target.resource.kind()) {
+        sysctls(&format!("{at}/securityContext/sysctls"), new, before, &mut found);
+    }
     match target.resource.kind() {
         "ConfigMap" | "Secret" => data(new, before, &mut found),
         "Ingress" => ingress(&new["spec"], &mut found),
@@ -210,6 +213,19 @@ fn data(new: &Value, old: &Value, found: &mut Vec<Cause>) {
         let is_same = new[field] == old[field] || new[field].is_null() && old[field] == json!({});
         if old["immutable"] == true && !is_hidden && !is_same {
             found.push(Cause::forbidden(field, "field is immutable when `immutable` is set"));
+        }
+    }
+}
+
+fn sysctls(pointer: &str, new: &Value, old: &Value, found: &mut Vec<Cause>) {
+    const RULE: &str =
+        "must consist of lower case letters, digits, '-' and '_', in parts between '.' or '/'";
+    let [new, old] = [new, old].map(|it| items(it.pointer(pointer).unwrap_or_default()));
+    let is_part = |it: &str| is_dns(&it.replace('_', "-"), 253);
+    for (at, sysctl) in new.iter().enumerate().filter(|_| new != old) {
+        if !text(&sysctl["name"]).split('/').all(is_part) {
+            let path = format!("{}[{at}].name", pointer[1..].replace('/', "."));
+            found.push(Cause::invalid(path, &sysctl["name"], RULE));
         }
     }
 }

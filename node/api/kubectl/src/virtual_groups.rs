@@ -2,7 +2,7 @@
 //! with which `kubectl auth` asks about the user's identity and permissions.
 
 use futures::FutureExt as _;
-use http::Method;
+use http::{Method, StatusCode};
 
 use crate::call::Call;
 use crate::reply::{self, Error, Reply};
@@ -35,6 +35,10 @@ pub(crate) async fn answer(call: &Call, path: &[&str]) -> Option<Result<Reply, E
                 |it: &Target| matches!(it.resource.kind(), "Pod" | "Node") && it.part.is_empty();
             let target = Target::of("v1", rest).filter(is_measured)?;
             metrics::answer(call, &target).boxed().await
+        }
+        (Method::POST, ..) if !call.accepts_objects() => {
+            let message = "the resource does not support being converted to a Table";
+            Err(Error::new(StatusCode::NOT_ACCEPTABLE, message))
         }
         (Method::POST, AUTHENTICATION, ["tokenreviews"]) => crate::tokens::check(call),
         (Method::POST, AUTHENTICATION, ["selfsubjectreviews"]) => Ok(reviews::user(call)),

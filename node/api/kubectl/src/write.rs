@@ -84,6 +84,7 @@ pub(crate) fn edit(call: &Call) -> Result<Edit, Error> {
         body: edit::decode(&call.media, &call.body)?,
         manager: manager.to_owned(),
         unknown,
+        duplicates: crate::duplicates::find(&call.body),
         revision: call.node.0.backend().view().revision.0,
         now: protobuf::time(call.node.0.now()),
     })
@@ -109,8 +110,15 @@ pub(crate) async fn put(node: &Node, target: &Target, body: Value) -> Result<(),
     let verb =
         if view.resources.get(&target.key()).is_some() { Verb::Replace } else { Verb::Create };
     let (manager, now) = ("kube-controller-manager".to_owned(), protobuf::time(node.0.now()));
-    let edit =
-        Edit { verb, body, manager, unknown: Unknown::Ignore, revision: view.revision.0, now };
+    let edit = Edit {
+        verb,
+        body,
+        manager,
+        duplicates: Vec::new(),
+        unknown: Unknown::Ignore,
+        revision: view.revision.0,
+        now,
+    };
     Write { node, target, edit: &edit, is_dry: false, tries: 0 }.attempt().boxed().await.map(drop)
 }
 
@@ -305,7 +313,7 @@ impl Write<'_> {
         new: Value,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Value>, Error> {
-        let Self { node, target, edit, is_dry, tries } = *self;
+        let Self { node, target, is_dry, tries, .. } = *self;
         let (key, old) =
             (target.key(), current.old.as_ref().map(|it| &it.declared).unwrap_or_default());
         let is_echo = declaration::is_echo(&new, &versions::stored(old.clone()));
@@ -339,11 +347,9 @@ impl Write<'_> {
             // The client has sent back the object that it read, so store only the record. The translation would
             // revert changes that were made through the native API and that the object does not show.
             changes.keep_record_of(&swarm_kube::Object::named(key.clone()));
-            // Only an apply says that the object should exist.
-            if !matches!(edit.verb, Verb::Apply { .. }) {
-                changes.keep_deletion();
-            }
         }
+        // Controllers write to deleted claims too.
+        changes.keep_deletion(reading.view());
         let record = changes.resources.iter().find(|it| is_dry && it.key == key);
         let planned = record.and_then(|it| Recorded::of(it, reading.view())).map(|it| it.json);
         warnings.extend(store::commit(node, &reading, target, changes, is_dry).await?);

@@ -106,6 +106,24 @@ impl Native {
         Some(swarm_net::ca::certificate_pem(&authority.certificate))
     }
 
+    /// The `wanted` families of `/metrics` of a node, in the classic format of Prometheus.
+    ///
+    /// # Errors
+    /// When the node is unknown, or does not answer.
+    pub async fn node_metrics(
+        &self,
+        node: &str,
+        wanted: fn(&str) -> bool,
+    ) -> Result<String, Refusal> {
+        let finish = move |mut series: swarm_metrics::Exposition| {
+            series.retain(wanted);
+            series.render(swarm_metrics::Format::Classic)
+        };
+        Box::pin(crate::metrics::scrape::scrape(self.api().clone(), Some(node), false, finish))
+            .await
+            .map_err(refusal)
+    }
+
     /// Stores edits of resources that need no translation. Returns the revision once this node has it.
     ///
     /// # Errors

@@ -77,7 +77,7 @@ fn unchanged_claim_cancels_its_deletion_alone_or_with_a_new_user() {
     let mut changes = translate(&again, &state.view()).expect("is accepted");
     changes.keep_record_of(&again.objects[0]);
     assert!(cancels(&changes));
-    changes.keep_deletion();
+    changes.keep_deletion(&state.view());
     assert!(!cancels(&changes));
     assert!(changes.warnings.iter().all(|it| !it.reason.contains("cancelled")));
     let claimed = "volumes: [{name: data, persistentVolumeClaim: {claimName: files}}]";

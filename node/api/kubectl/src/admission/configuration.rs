@@ -113,7 +113,7 @@ fn check(hook: &Value, path: &str, causes: &mut Vec<Cause>) {
             Program::new(source.as_str().unwrap_or_default())
         {
             let path = at(&format!("matchConditions[{index}].expression"));
-            causes.push(Cause::invalid(&path, source, &why));
+            causes.push(Cause::invalid(&path, source, format!("compilation failed: {why}")));
         }
     }
     let field = "admissionReviewVersions";

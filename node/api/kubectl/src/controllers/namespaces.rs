@@ -1,6 +1,7 @@
 //! Gives each namespace its default objects, and empties a namespace that is marked for deletion.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -60,23 +61,41 @@ pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Ne
                 deletion::remove(node, &node.0.backend().view(), &target, false).boxed().await?;
             }
         }
-    } else if !content.is_empty() {
-        let is_waiting = content.iter().all(|it| is_terminating(it));
-        let result = deletion::delete_all(node, view, content).boxed().await;
+    } else if let Some(due) = due(view, &key.name, content) {
+        let (is_waiting, has_none) = (due.iter().all(|it| is_terminating(it)), due.is_empty());
+        let result = deletion::delete_all(node, view, due).boxed().await;
         if is_waiting || result.is_err() {
             store::amend(node, record, explained(view, key, body, result.as_ref().err())).await?;
         }
-        return result.map(|()| None);
-    } else if view
-        .services_with(Feature::Removing)
-        .any(|it| it.spec.namespace.as_str() == key.name && super::garbage::has_pods(view, it))
-    {
-        return Ok(Some(POLL));
+        return result.map(|()| has_none.then_some(POLL));
     }
     let is_free = finalizers::of(&body).is_empty() && holders.iter().all(|it| it == "kubernetes");
     let Some(target) = deletion::target_of(view, key).filter(|_| is_free) else { return Ok(None) };
     deletion::remove(node, view, &target, false).boxed().await?;
     Ok(Some(POLL))
+}
+
+/// The part of `content` to delete or to wait for now; `None` if the namespace is empty.
+///
+/// Pods go first. A workload with finalizers is not awaited, because its controller may wait for the deletion of
+/// another object. NetworkPolicies go last, so that the pods of such a workload stay confined.
+fn due(
+    view: &View,
+    namespace: &str,
+    mut content: Vec<Arc<Resource>>,
+) -> Option<Vec<Arc<Resource>>> {
+    let is_first = |it: &Arc<Resource>| {
+        it.spec.key.kind == "Pod" || WORKLOADS.contains(&&*it.spec.key.kind) && !is_terminating(it)
+    };
+    let has_pods = view
+        .services_with(Feature::Removing)
+        .any(|it| it.spec.namespace.as_str() == namespace && super::garbage::has_pods(view, it));
+    if has_pods || content.iter().any(is_first) {
+        content.retain(is_first);
+    } else if content.iter().any(|it| WORKLOADS.contains(&&*it.spec.key.kind)) {
+        content.retain(|it| it.spec.key.kind != "NetworkPolicy");
+    }
+    (has_pods || !content.is_empty()).then_some(content)
 }
 
 /// The Namespace with the conditions that say why it stays.
@@ -100,12 +119,20 @@ fn explained(view: &View, key: &ResourceKey, mut body: Value, failure: Option<&E
     let failure =
         failure.filter(|it| it.code != 409).map(|it| known.unwrap_or(&it.message).to_owned());
     let all = [
-        ("NamespaceDeletionContentFailure", "ContentDeletionFailed", failure),
-        ("NamespaceFinalizersRemaining", "SomeFinalizersRemain", remaining),
+        ("NamespaceDeletionContentFailure", ["ContentDeletionFailed", "ContentDeleted"], failure),
+        (
+            "NamespaceFinalizersRemaining",
+            ["SomeFinalizersRemain", "ContentHasNoFinalizers"],
+            remaining,
+        ),
     ];
     let since = body["metadata"]["deletionTimestamp"].clone();
-    let all = all.into_iter().filter(|it| it.2.is_some()).map(|(kind, reason, message)| {
-        json!({"type": kind, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since})
+    let all = all.into_iter().map(|(kind, [yes, no], message)| {
+        let (status, reason) = if message.is_some() { ("True", yes) } else { ("False", no) };
+        let mut condition =
+            json!({"type": kind, "status": status, "reason": reason, "lastTransitionTime": since});
+        stored::set(&mut condition, &["message"], message.into());
+        condition
     });
     stored::set(&mut body, &["status", "conditions"], all.collect());
     body

@@ -16,6 +16,7 @@ mod structure;
 mod values;
 
 pub(crate) use columns::{cells, columns};
+pub(crate) use path::Path;
 pub(crate) use scale::{scale, set_replicas};
 pub(crate) use status::{CLEANUP, begin_deletion, set_status};
 pub(crate) use steps::{default, prune, validate};

@@ -33,6 +33,15 @@ impl Daemon {
         Node::new(self.0.reviewing(self.clone(), pass))
     }
 
+    /// The `wanted` series of a node. The right to its proxy covers the figures of all its pods.
+    pub(crate) async fn node_metrics(
+        &self,
+        node: &str,
+        wanted: fn(&str) -> bool,
+    ) -> Result<String, Error> {
+        Ok(renewed(&self.0).0.node_metrics(node, wanted).await?)
+    }
+
     /// Connects to the Service of a webhook, whose pods the caller need not see.
     pub(crate) async fn connect(
         &self,

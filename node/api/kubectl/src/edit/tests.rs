@@ -20,7 +20,15 @@ fn result(verb: Verb, body: Value) -> Result<Value, Error> {
 
 fn stored(target: &Target, verb: Verb, body: Value, old: &Existing) -> Result<Value, Error> {
     let (manager, now) = ("test".to_owned(), String::new());
-    let edit = Edit { verb, body, manager, unknown: Unknown::Strict, revision: 7, now };
+    let edit = Edit {
+        verb,
+        body,
+        manager,
+        duplicates: Vec::new(),
+        unknown: Unknown::Strict,
+        revision: 7,
+        now,
+    };
     let edited = edit.apply_to(target, Some(&old.shown))?;
     Ok(crate::declaration::of(target, &edited.object, edited.bare.as_ref(), Some(old)))
 }

@@ -49,7 +49,7 @@ pub(crate) struct Query {
 pub(crate) struct Line {
     at: Timestamp,
     pub(crate) is_stderr: bool,
-    /// The text, which ends with a line feed.
+    /// The text. It ends with a line feed, unless the next text continues a long line.
     pub(crate) text: Vec<u8>,
 }
 
@@ -75,16 +75,21 @@ pub(crate) async fn of_pod(call: &Call, target: &Target) -> Result<Reply, Error>
         tail: parameter(call, "tailLines", number)?,
     };
     let (limit, has_times) = (parameter(call, "limitBytes", number)?, call.is("timestamps"));
-    let state = (read(&call.node, &pod, &container, query).await?, limit.unwrap_or(usize::MAX));
-    let pieces = futures::stream::unfold(state, move |(mut lines, left)| async move {
+    let lines = read(&call.node, &pod, &container, query).await?;
+    let state = (lines, limit.unwrap_or(usize::MAX), true);
+    let pieces = futures::stream::unfold(state, move |(mut lines, left, is_start)| async move {
         let line = if left > 0 { lines.next().await? } else { return None };
-        let mut text = if has_times { format!("{} ", line.at).into_bytes() } else { Vec::new() };
-        text.extend(line.text);
+        let is_end = line.text.ends_with(b"\n");
+        let time = (has_times && is_start).then(|| format!("{} ", line.at));
+        let mut text = [time.unwrap_or_default().into_bytes(), line.text].concat();
         text.truncate(left);
         let left = left - text.len();
-        Some((Bytes::from(text), (lines, left)))
+        Some((Bytes::from(text), (lines, left, is_end)))
     });
-    Ok(reply::stream("text/plain", pieces))
+    match swarm_native::websocket::lists(&call.head.headers, "upgrade", "websocket") {
+        true => crate::streams::output(call, pieces.boxed()),
+        false => Ok(reply::stream("text/plain", pieces)),
+    }
 }
 
 fn parameter<T>(
@@ -210,7 +215,9 @@ fn line(marks: &Marks, entry: LogEntry) -> Option<Line> {
         return Some(Line { at: entry.at, is_stderr: true, text });
     }
     let whole = entry.raw.as_ref().map_or(entry.line.as_bytes(), |raw| raw.as_slice());
-    let text = [marks.own(whole)?, b"\n"].concat();
+    let mut text = marks.own(whole)?.to_vec();
+    // In a shared log, the rest of a long line has no mark.
+    text.extend((!entry.partial || !marks.is_alone()).then_some(b'\n'));
     Some(Line { at: entry.at, is_stderr: entry.stream == "stderr", text })
 }
 

@@ -202,6 +202,8 @@ fn of_pods<'a>(snapshot: &'a Snapshot, record: &'a Record, all: &mut Vec<Draft<'
     }
 }
 
+const STARTED: &str = "Started the containers";
+
 fn outcome(task: &Task) -> &str {
     if task.status.error.is_empty() { &task.status.message } else { &task.status.error }
 }
@@ -212,6 +214,10 @@ fn of_task(entry: &TaskEntry) -> Vec<Fact> {
     if task.node.is_some() {
         let message = format!("Successfully assigned to {}", entry.node_hostname);
         facts.push(("Scheduled", task.meta.created_at, message));
+    }
+    let began = status.containers.iter().filter_map(|it| it.end()).map(|it| it.started_at).min();
+    if let Some(at) = began.filter(|_| status.state.is_terminal() && status.exit.is_some()) {
+        facts.push(("Started", at, STARTED.to_owned()));
     }
     let is_given_up = entry.outlook == Outlook::GivenUp && !entry.note.is_empty();
     let present = match status.state {
@@ -230,7 +236,7 @@ fn of_task(entry: &TaskEntry) -> Vec<Fact> {
         | ObservedState::Accepted
         | ObservedState::Ready
         | ObservedState::Starting => None,
-        ObservedState::Running => Some(("Started", "Started the containers".to_owned())),
+        ObservedState::Running => Some(("Started", STARTED.to_owned())),
         ObservedState::Complete => Some(("Completed", "The containers have exited".to_owned())),
         ObservedState::Shutdown => Some(("Stopped", "Stopped the containers".to_owned())),
         ObservedState::Failed | ObservedState::Rejected | ObservedState::Orphaned => {

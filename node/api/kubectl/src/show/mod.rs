@@ -31,7 +31,7 @@ use crate::snapshot::{Record, Snapshot};
 
 pub(crate) use draft::Draft;
 pub(crate) use pod::Pod;
-pub(crate) use table::{cells, column_definitions, table};
+pub(crate) use table::{cells, column_definitions};
 
 /// All objects of a kind as drafts, which are rendered only on demand. They are sorted by namespace and name.
 pub(crate) fn drafts<'a>(snapshot: &'a Snapshot, kind: &str) -> Vec<Draft<'a>> {

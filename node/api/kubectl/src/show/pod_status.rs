@@ -11,6 +11,7 @@ use swarm_model::task_state::ObservedState;
 use super::cluster::{condition, explained};
 use super::pod::Pod;
 use super::task_states::{self, INITIALIZING, waiting};
+use crate::protobuf::time;
 use crate::snapshot::Snapshot;
 use crate::stored::items;
 
@@ -169,10 +170,17 @@ fn conditions(snapshot: &Snapshot, task: &Task, status: &Value, is_initialized: 
         false => explained(condition(kind, false, reason, since), &message),
     };
     let has_sandbox = task.holds_node() && task.status.state >= ObservedState::Starting;
-    let reason = if is_initialized { "" } else { "ContainersNotInitialized" };
+    let inits = items(&status["initContainerStatuses"]).iter().filter(|it| it["ready"] != true);
+    let inits = Vec::from_iter(inits.filter_map(|it| it["name"].as_str())).join(" ");
+    let (reason, incomplete) = match is_initialized {
+        true => ("", String::new()),
+        false => {
+            ("ContainersNotInitialized", format!("containers with incomplete status: [{inits}]"))
+        }
+    };
     Value::from(vec![
         condition("PodReadyToStartContainers", has_sandbox, "", created),
-        condition("Initialized", is_initialized, reason, created),
+        explained(condition("Initialized", is_initialized, reason, created), &incomplete),
         readiness("Ready", is_ready),
         readiness("ContainersReady", are_ready),
         condition("PodScheduled", task.node.is_some(), "", created),
@@ -191,12 +199,12 @@ fn container(task: &Task, status: &ContainerStatus) -> Value {
         };
         let state = json!({
             "reason": reason, "exitCode": end.exit.map_or(128, |it| it.shell_code()), "containerID": id(run),
-            "startedAt": end.started_at.to_string(), "finishedAt": end.ended_at.to_string(),
+            "startedAt": time(end.started_at), "finishedAt": time(end.ended_at),
         });
         json!({"terminated": explained(state, &end.message)})
     };
     let state = match &status.state {
-        ContainerPhase::Running(since) => json!({"running": {"startedAt": since.to_string()}}),
+        ContainerPhase::Running(since) => json!({"running": {"startedAt": time(*since)}}),
         ContainerPhase::Ended(end) => terminated(end, status.restarts),
         ContainerPhase::Waiting(reason) => {
             let reason = match reason {

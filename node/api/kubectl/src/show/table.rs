@@ -49,15 +49,6 @@ fn columns(kind: &str) -> &'static str {
     }
 }
 
-/// The table of some objects of a kind.
-pub(crate) fn table(kind: &str, objects: Vec<Value>, metadata: Value) -> Value {
-    let row = |it: Value| Value::from_iter([("cells", cells(kind, &it)), ("object", it)]);
-    json!({
-        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata,
-        "columnDefinitions": column_definitions(kind), "rows": objects.into_iter().map(row).collect::<Value>(),
-    })
-}
-
 /// The cells of an object's row.
 pub(crate) fn cells(kind: &str, object: &Value) -> Value {
     columns(kind)

@@ -71,7 +71,7 @@ impl States {
     /// not sidecars.
     fn of(task: &Task, previous: Option<&TaskStatus>, inits: usize) -> Self {
         let status = &task.status;
-        let running = json!({"running": {"startedAt": status.since.to_string()}});
+        let running = json!({"running": {"startedAt": crate::protobuf::time(status.since)}});
         let done = |phase, main| Self {
             phase,
             main,
@@ -125,6 +125,9 @@ impl States {
                     None => before("Pending", state),
                 }
             }
+            (_, None) if inits > 0 => {
+                initializing("Pending", waiting(INITIALIZING, outcome(status)))
+            }
             (_, None) => before("Pending", waiting("ContainerCreating", outcome(status))),
         }
     }
@@ -150,7 +153,7 @@ fn terminated(status: &TaskStatus) -> Value {
     json!({
         "terminated": {
             "reason": reason, "message": outcome(status), "exitCode": code.unwrap_or(1),
-            "finishedAt": status.since.to_string(),
+            "finishedAt": crate::protobuf::time(status.since),
         },
     })
 }

@@ -12,6 +12,7 @@ use swarm_runtime::chunk::{Chunk, Size};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::handshake::Protocol;
 use super::link::{Outlet, Reader, Transport};
 use super::spdy::Event;
 use super::spdy_link::SpdyLink;
@@ -89,7 +90,7 @@ impl Wanted {
 /// is dropped if the client disconnects.
 pub(super) async fn serve(
     from: &mut Reader,
-    transport: Transport,
+    (transport, version): Protocol,
     wanted: Wanted,
     program: impl FnOnce(&mut Console) -> BoxFuture<'_, Result<u8, Error>>,
 ) {
@@ -115,7 +116,12 @@ pub(super) async fn serve(
     };
     let run = async {
         let mut console = Console { input, screen: Screen { outlets, is_terminal: wanted.tty } };
-        let status = status(program(&mut console).await).to_string();
+        let status = status(program(&mut console).await);
+        // The first version has no number, and reports only the message of a failure.
+        let status = match version.starts_with('v') {
+            true => status.to_string(),
+            false => crate::stored::text(&status["message"]).to_owned(),
+        };
         console.input.close();
         console.screen.write(STATUS, status.as_bytes()).await;
         for outlet in console.screen.outlets.into_values() {

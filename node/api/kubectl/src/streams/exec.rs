@@ -25,10 +25,12 @@ use crate::resource::Target;
 
 /// The supported protocols. Version 5 is version 4 plus a signal for the end of the input. SPDY can signal the end
 /// of the input in any version.
-const PROTOCOLS: [Protocol; 3] = [
+const PROTOCOLS: [Protocol; 5] = [
     (Transport::WebSocket, "v5.channel.k8s.io"),
     (Transport::WebSocket, "v4.channel.k8s.io"),
     (Transport::Spdy, "v4.channel.k8s.io"),
+    (Transport::WebSocket, "channel.k8s.io"),
+    (Transport::WebSocket, ""),
 ];
 /// How long the start of a program waits for the size of the client's terminal.
 const FIRST_SIZE: Duration = Duration::from_millis(500);
@@ -55,8 +57,7 @@ pub(crate) async fn exec(call: &Call, target: &Target) -> Result<Reply, Error> {
     let protocol = handshake::choose(call, &PROTOCOLS)?;
     check_entry(&node, task).await?;
     handshake::accept(call, protocol, move |from| {
-        console::serve(from, protocol.0, wanted, move |it| run(it, node, task, spec).boxed())
-            .boxed()
+        console::serve(from, protocol, wanted, move |it| run(it, node, task, spec).boxed()).boxed()
     })
 }
 
@@ -143,7 +144,7 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
             (pod.running()?, call.node.clone(), container.name().map(str::to_owned));
         check_entry(&node, task).await?;
         return handshake::accept(call, protocol, move |from| {
-            console::serve(from, protocol.0, wanted, move |it| join(it, node, task, name).boxed())
+            console::serve(from, protocol, wanted, move |it| join(it, node, task, name).boxed())
                 .boxed()
         });
     }
@@ -153,7 +154,7 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
     let query = logs::Query { follow: true, tail: Some(0), ..Default::default() };
     let lines = logs::read(&call.node, &pod, &container, query).await?;
     handshake::accept(call, protocol, move |from| {
-        console::serve(from, protocol.0, wanted, move |it| follow(it, lines).boxed()).boxed()
+        console::serve(from, protocol, wanted, move |it| follow(it, lines).boxed()).boxed()
     })
 }
 

@@ -7,6 +7,7 @@ mod exec;
 mod forward;
 mod handshake;
 mod link;
+mod output;
 mod spdy;
 mod spdy_headers;
 mod spdy_link;
@@ -15,6 +16,7 @@ mod tests;
 
 pub(crate) use exec::{attach, exec};
 pub(crate) use forward::forward;
+pub(crate) use output::output;
 
 /// The message if a session ends without a result.
 const LOST: &str = "the session with the pod was lost";

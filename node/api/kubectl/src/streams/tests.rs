@@ -203,14 +203,19 @@ async fn both_directions_wait_for_their_reader() {
     let wanted = Wanted { stdin: true, stdout: true, stderr: false, tty: false };
     let counter = written.clone();
     let serve = link::serve(server, Transport::WebSocket, move |from| {
-        let session = console::serve(from, Transport::WebSocket, wanted, move |console| {
-            Box::pin(async move {
-                loop {
-                    console.screen.stdout(&[0; DATA_MAX]).await;
-                    counter.fetch_add(1, SeqCst);
-                }
-            })
-        });
+        let session = console::serve(
+            from,
+            (Transport::WebSocket, "v5.channel.k8s.io"),
+            wanted,
+            move |console| {
+                Box::pin(async move {
+                    loop {
+                        console.screen.stdout(&[0; DATA_MAX]).await;
+                        counter.fetch_add(1, SeqCst);
+                    }
+                })
+            },
+        );
         session.boxed()
     });
     let input = masked(0x82, &vec![0; 16 * DATA_MAX]);

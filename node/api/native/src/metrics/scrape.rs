@@ -24,10 +24,18 @@ pub(crate) async fn of_node(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let with_machine = params.allow(&["node", "machine"])?.switch("machine")?.unwrap_or(true);
+    scrape(api, params.text("node"), with_machine, move |series| respond(&headers, series)).await
+}
+
+/// Asks `node`, or else this node, for its series. `finish` may take long.
+pub(crate) async fn scrape<T: Send + 'static>(
+    api: Api,
+    node: Option<&str>,
+    with_machine: bool,
+    finish: impl FnOnce(Exposition) -> T + Send + 'static,
+) -> Result<T, ApiError> {
     let (view, this) = (api.backend.view(), api.backend.node_id());
-    let node = params
-        .text("node")
-        .map_or(Ok(this), |it| resolve::node(&view, it, this).map(|it| it.id))?;
+    let node = node.map_or(Ok(this), |it| resolve::node(&view, it, this).map(|it| it.id))?;
     let tasks = view.tasks_on(node).filter(|it| it.holds_node()).map(|it| it.id).collect();
     let silent = |why: &str| {
         ApiError::unavailable(format!("node {} has sent no metrics: {why}", node.short()))
@@ -40,7 +48,7 @@ pub(crate) async fn of_node(
     let pass = api.backend.clone();
     let complete = move || {
         containers::expose(&mut out, &api.backend, &view, node, &counters);
-        respond(&headers, out)
+        finish(out)
     };
     Ok(budget::blocking(&pass, complete).await)
 }
