@@ -156,7 +156,10 @@ fn fields(at: &Cursor<'_>, known: &[Field]) {
             }
             Effect::Same | Effect::Differs(_) | Effect::Ignored(_) | Effect::Refused(_) => {}
         }
-        value(&given, field.form);
+        // Go programs send 0 for a target that is not set.
+        if !(name == "targetPort" && given.is_empty()) {
+            value(&given, field.form);
+        }
     }
     for field in known.iter().filter(|field| field.is_required) {
         let given = at.get(field.name);

@@ -53,7 +53,7 @@ pub(crate) fn balancer(
         if name.non_empty().is_some_and(|it| !names.insert(it)) && !root.is_recorded() {
             name.refuse("is the name of another port");
         }
-        let named = target.non_empty().filter(|_| target.port().is_none());
+        let named = target.non_empty().filter(|_| target.int().is_none());
         let mut containers = pods.iter().flat_map(|it| it.get("containers").items());
         let number = target.port().or_else(|| containers.find_map(|it| named_port(&it, named?)));
         let plain = BalancerPort {

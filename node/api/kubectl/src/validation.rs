@@ -41,6 +41,9 @@ pub(crate) fn causes(target: &Target, new: &Value, old: Option<&Value>) -> Vec<C
     match target.resource.kind() {
         "ConfigMap" | "Secret" => data(new, before, &mut found),
         "Ingress" => ingress(&new["spec"], &mut found),
+        "RuntimeClass" if old.is_none() && !is_dns(text(&new["handler"]), 63) => {
+            found.push(Cause::invalid("handler", &new["handler"], LABEL));
+        }
         "Lease" => {
             let seconds = &new["spec"]["leaseDurationSeconds"];
             if seconds.as_i64().is_some_and(|it| it < 1) {

@@ -22,7 +22,11 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
         if let Some(published) = published.filter(|it| kind == "NodePort" || port["port"] != *it) {
             set(port, &["nodePort"], published.into());
         }
-        let target = port.get("targetPort").unwrap_or(&port["port"]).clone();
+        let target = port
+            .get("targetPort")
+            .filter(|it| **it != 0 && *it != "")
+            .unwrap_or(&port["port"])
+            .clone();
         set(port, &["targetPort"], target);
     }
     set(object, &["status"], json!({"loadBalancer": {}}));
