@@ -310,20 +310,29 @@ async fn ring_in_memory_continues_the_ring_on_the_disk() {
 }
 
 #[test]
-fn links_for_collectors_follow_the_rotation() {
+fn collectors_can_read_each_file_until_its_ring_drops_it() {
     let (ring, root) = (Ring::new(), tempfile::tempdir().unwrap());
     let [namespace, pod, uid, container] = ["a", "b", "c", "d"].map(str::to_owned);
     let logs = [PodLog { namespace, pod, uid, container, ring: TASK }];
     let (mut writer, dir) = (ring.small(), root.path().join("pods/a_b_c/d"));
-    for number in 0..3 {
-        writer.push_line(LogStream::Stdout, &[b'0' + number; 100 << 10]);
+    let link = |logs| PodLinks::of(ring.store.dirs().0, logs).write(root.path()).unwrap();
+    let mut fill = |byte| {
+        writer.push_line(LogStream::Stdout, &vec![byte; 120 << 10]);
         writer.flush();
-        PodLinks::of(ring.store.dirs().0, &logs).write(root.path()).unwrap();
+    };
+    link(&logs);
+    (b'0'..b'5').for_each(&mut fill);
+    link(&logs);
+    for number in 2..5 {
         assert!(
             fs::read(dir.join(format!("{number}.log"))).unwrap().ends_with(&[b'0' + number, b'\n'])
         );
-        for listed in [&dir, &root.path().join("containers")] {
-            assert_eq!(fs::read_dir(listed).unwrap().count(), 1);
-        }
     }
+    for listed in [&dir, &root.path().join("containers")] {
+        assert_eq!(fs::read_dir(listed).unwrap().count(), 3);
+    }
+
+    link(&[]);
+    fill(b'5');
+    assert!(!dir.exists() && ring.store.ring(TASK).join("00000005.log.gz").exists());
 }

@@ -58,6 +58,10 @@ fn the_logs_of_pods_are_in_var_log_while_a_collector_mounts_it() -> Result<()> {
         node.apply(&pod("twice", twice, "volumes: [{name: state, emptyDir: {}}]"), "created")?;
         node.soon_says(&read("second", "pods/default_twice_*/main/[01].log"), " stdout F again$")?;
 
+        node.apply(&pod("short", "args: [sh, -c, echo over]", "restartPolicy: Never"), "created")?;
+        node.has("pods/short", "/status/phase", "Succeeded")?;
+        node.soon_says(&read("second", "containers/short_*.log"), " stdout F over$")?;
+
         node.delete("pod second")?;
         let left = "^elsewhere/0.log log/containers/a.log log/pods/a_b_c log/pods/planted$";
         node.soon_says("echo elsewhere/* log/*/*", left)

@@ -12,7 +12,7 @@ use swarm_model::mount::MountSource;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::view::View;
-use swarm_runtime::logs::{DIRECTORY, PodLinks, PodLog};
+use swarm_runtime::logs::{DIRECTORY, LogStore, PodLinks, PodLog};
 use swarm_runtime::{Launch, Mount, Propagation, Source};
 use tokio::time::sleep;
 
@@ -66,13 +66,19 @@ impl Inputs {
     }
 
     /// Keeps the links current.
-    pub(crate) async fn show_logs(&self, node: NodeId) -> Infallible {
+    pub(crate) async fn show_logs(&self) -> Infallible {
         let (mut shown, mut has_failed) = (None, false);
         loop {
+            // The view indexes only the tasks that have not ended. The sandbox of each pod has a log.
+            let store = LogStore::at(self.store());
+            let tasks = self.work.run(move || store.tasks()).await;
             let logs = {
                 let view = self.sources.views.peek();
                 Vec::from_iter(
-                    view.tasks_on(node).filter_map(|it| self.logs_of(&view, it)).flatten(),
+                    tasks
+                        .iter()
+                        .filter_map(|it| self.logs_of(&view, view.tasks.get(it)?))
+                        .flatten(),
                 )
             };
             let (store, before) = (self.store(), shown.take());

@@ -56,7 +56,7 @@ impl TaskActor {
             biased;
             _exit = self.runtime.wait(task) => None,
             end = live => Some(end),
-            Some(never) = OptionFuture::from(collector.map(|it| it.show_logs(node).boxed())) => match never {},
+            Some(never) = OptionFuture::from(collector.map(|it| it.show_logs().boxed())) => match never {},
         };
         OptionFuture::from(collector.map(|it| it.hide_logs(node).boxed())).await;
         let Some(end) = end else { return self.sandbox_lost() };

@@ -22,6 +22,14 @@ const STEM_MAX: usize = 251;
 /// The levels of directories below `pods`.
 const DEPTH: u8 = 2;
 
+/// While the store has a file of this name, rotated files stay uncompressed, so that collectors can read them.
+const COLLECTED: &str = "collected";
+
+/// Whether the store of the ring in `dir` has links.
+pub(super) fn are_collected(dir: &Path) -> bool {
+    dir.with_file_name(COLLECTED).exists()
+}
+
 /// The log of one container.
 #[derive(Debug, Clone)]
 pub struct PodLog {
@@ -90,7 +98,11 @@ impl PodLinks {
         let [pods, containers] = Self::prepare(root)?;
         self.prune(&pods, &self.pods, DEPTH);
         self.prune(&containers, &self.containers, 0);
-        self.pods.create(&pods).and(self.containers.create(&containers))
+        let marked = match self.containers.links.is_empty() {
+            true => swarm_file::remove_if_exists(&self.store.join(COLLECTED)),
+            false => ring::create(&self.store.join(COLLECTED)).map(drop),
+        };
+        self.pods.create(&pods).and(self.containers.create(&containers)).and(marked)
     }
 
     /// Removes the links that `wanted` lacks, and the directories that this empties. Tells if there were any.

@@ -17,6 +17,7 @@ use swarm_model::clock::Clock;
 use swarm_model::units::Timestamp;
 
 use super::line::{self, LogLimits, LogStream, MAX_LINE};
+use super::pod_links;
 use super::ring::{self, Segment};
 use super::spool;
 
@@ -194,7 +195,7 @@ impl LogWriter {
     /// in the current file. If compressing fails, the uncompressed file stays.
     fn rotate(&mut self) {
         let old = Segment { sequence: self.sequence, packed: false };
-        if self.max_files > 1 {
+        if self.max_files > 1 && !pod_links::are_collected(&self.dir) {
             self.pack(old).ok();
         }
         match create(&self.dir, self.sequence + 1) {
