@@ -6,6 +6,7 @@ drawn=$((16#$(git rev-parse --short=7 HEAD 2>/dev/null || echo 1)))
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$drawn}
 readonly SEED=${SWARM_SEED:-$drawn}
 readonly KITS=/usr/local/lib/swarm-tests # see .ci/install
+readonly CONFORMANCE=$KITS/kubernetes/suites/e2e # see CONTRIBUTING.md
 mapfile -t SLOW_TESTS < <(grep -v '^#' .ci/slow.txt)
 readonly DEV_PATIENCE=120 # seconds until `swarm dev` shows its cluster
 

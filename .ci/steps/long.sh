@@ -53,7 +53,14 @@ run_kubectl() {
 # Compares the API with kube-apiserver, and runs real clients, operators and servers. For charts and suites, see CONTRIBUTING.md.
 run_kubernetes() {
     needs kubernetes
-    long_tests kubectl:: --skip kubectl::upgrade::
+    long_tests kubectl:: --skip kubectl::upgrade:: --skip kubectl::foreign::conformance::
+}
+
+# Runs the conformance specs of Kubernetes, and compares with .ci/conformance-failures.txt.
+run_conformance() {
+    needs kubernetes
+    [[ -x $CONFORMANCE/e2e.test ]] || fail "$CONFORMANCE/e2e.test is missing: see Kubernetes in CONTRIBUTING.md"
+    long_tests kubectl::foreign::conformance:: --nocapture
 }
 
 # Runs projects with Docker's client and Docker Compose.

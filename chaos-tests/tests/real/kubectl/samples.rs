@@ -7,3 +7,4 @@ pub(super) const MANIFESTS: Need = Optional(&Installed("kubernetes/manifests"));
 pub(super) const GATEWAY_API: Need = Optional(&Installed("kubernetes/gateway-api"));
 pub(super) const SUITE_PYTHON: Need = Optional(&Installed("kubernetes/suites/python"));
 pub(super) const SUITE_KR8S: Need = Optional(&Installed("kubernetes/suites/kr8s"));
+pub(super) const SUITE_KUBERNETES: Need = Optional(&Installed("kubernetes/suites/e2e"));
