@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swarm_model::id::{IdSource, NodeId, ServiceId};
+use swarm_model::id::{IdSource, NodeId, ServiceId, TaskId};
 use swarm_model::port::Port;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -329,6 +329,10 @@ impl<'a> Placer<'a> {
         }
         let mut task = seed.into_task(need, placed.as_ref(), now, ids);
         let view = self.scheduler.facts().view;
+        // A template from before pods passes the id itself as the uid.
+        if need.service.template.pod().is_some() && need.service.spec.owner.resource.is_some() {
+            task.id = TaskId::from_raw(view.new_uid(task.id.raw()));
+        }
         let is_staged = need.old.is_some_and(|old| stages(view, need.service, old, placed.is_ok()));
         let writers = volume_affinity::removed_writers(view, need.service);
         if is_staged || writers.iter().any(|it| task.node.is_none_or(|node| node == *it)) {

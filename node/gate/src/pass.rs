@@ -8,7 +8,7 @@ use swarm_access::{Action, Caller, Denial, Lens, Need, Rights, Selection};
 use swarm_model::access::Access;
 use swarm_model::actor::Actor;
 use swarm_model::event::Event;
-use swarm_model::id::TaskId;
+use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::meta::Revision;
 use swarm_model::namespace::Namespace;
 use swarm_model::place::Place;
@@ -165,6 +165,11 @@ impl Pass {
     /// Everything that the caller may read, in all namespaces.
     pub fn widest_view(&self) -> Arc<View> {
         self.with(self.rights.clone(), Lens::readable(&self.rights, Selection::All), false).view()
+    }
+
+    /// The id for a new resource.
+    pub fn draw_resource_id(&self) -> ObjectId {
+        ObjectId::from_raw(self.gate.backend.view().new_uid(self.draw_id()))
     }
 
     /// Accounts, credentials, roles and grants, for the routes with [`Need::PerEntry`].

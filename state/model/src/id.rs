@@ -75,6 +75,8 @@ macro_rules! ids {
                 Self(source.draw())
             }
 
+            /// The form of the id in Kubernetes' API.
+            pub const fn uid(self) -> crate::uid::Uid { crate::uid::Uid(self.0) }
             /// The first twelve digits, as shown in lists.
             pub fn short(self) -> String {
                 String::from_utf8_lossy(&encode(self.0)[..12]).into_owned()

@@ -123,6 +123,7 @@ pub mod timing;
 pub mod traffic;
 pub mod transfer;
 mod transfer_conditions;
+pub mod uid;
 pub mod units;
 pub mod unknown_variant;
 pub mod update;

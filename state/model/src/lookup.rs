@@ -178,6 +178,11 @@ impl View {
         fnv::hash64(versions.iter().flat_map(|it| it.0.to_le_bytes()))
     }
 
+    /// The id for a new object of Kubernetes, from random bits. Older nodes would not show it as a UUID.
+    pub fn new_uid(&self, drawn: u128) -> u128 {
+        if self.all_run("0.13.0") { crate::uid::Uid::marked(drawn).0 } else { drawn }
+    }
+
     /// Whether the programs of all nodes read the format of the release `version`.
     pub fn all_run(&self, version: &str) -> bool {
         let format = crate::encoding::Format::of_program;

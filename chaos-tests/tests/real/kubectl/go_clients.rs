@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::manifests::pod;
+use super::manifests::{IDLE, object, pod, workload};
 use super::node::{Node, with_node};
 
 const CURL: &str = "curl -sS -m 30 --unix-socket n0/kube.sock";
@@ -21,6 +21,8 @@ fn programs_reach_pods_through_the_proxy_and_older_websockets() -> Result<()> {
         a_long_line_stays_whole(node)?;
         an_ended_pod_keeps_the_event_of_its_start(node)?;
         a_quota_counts_node_ports(node)?;
+        new_objects_have_uuids(node)?;
+        policies_outlast_orphaned_pods(node)?;
         older_websockets_carry_only_output(node)
     })
 }
@@ -33,6 +35,38 @@ fn the_proxy_keeps_links_and_redirects_inside(node: &Node) -> Result<()> {
     node.says_all(&curl("-i", "/dir"), &[" 302 ", &format!("^location: {path}/dir/")])?;
     // This is the answer of the pod's server.
     node.says(&curl("-i -X DELETE", "/index.html"), "^HTTP/1.1 501 ")
+}
+
+fn new_objects_have_uuids(node: &Node) -> Result<()> {
+    node.write("web.yaml", workload("Deployment", "web", IDLE, ""))?;
+    node.run("swarm apply -f web.yaml; kubectl expose deployment web --port 80")?;
+    let kinds = "deployments,replicasets,pods,services,endpoints,endpointslices,configmaps";
+    let uids = "{range .items[*]}{.metadata.uid} {.metadata.ownerReferences[*].uid} {end}";
+    let uuid = "[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}";
+    let line = format!(
+        "kubectl get {kinds} --field-selector metadata.name!=kubernetes -o jsonpath='{uids}'"
+    );
+    node.soon_says(&line, &format!("^({uuid} *){{11,}}$"))
+}
+
+fn policies_outlast_orphaned_pods(node: &Node) -> Result<()> {
+    let held = object("v1", "ConfigMap", "held, finalizers: [a.example/hold]", "");
+    let policy =
+        object("networking.k8s.io/v1", "NetworkPolicy", "closed", "spec: {podSelector: {}}");
+    node.write("doomed.yaml", workload("Deployment", "web", IDLE, "") + &held + &policy)?;
+    node.run(
+        "k='kubectl -n doomed'; $k create namespace doomed; $k apply -f doomed.yaml; $k rollout status deploy/web
+        $k delete deploy web --cascade=orphan; $k delete namespace doomed --wait=false",
+    )?;
+    let held = "/api/v1/namespaces/doomed/configmaps/held";
+    node.has(held, "/metadata/deletionGracePeriodSeconds", "0")?;
+    node.keeps(
+        "/apis/networking.k8s.io/v1/namespaces/doomed/networkpolicies/closed",
+        "/metadata/name",
+        "closed",
+    )?;
+    node.run(r#"kubectl -n doomed patch configmap held -p '{"metadata": {"finalizers": null}}' --type merge"#)?;
+    node.run("kubectl wait --for delete namespace/doomed --timeout 60s").map(drop)
 }
 
 fn the_proxy_speaks_https(node: &Node) -> Result<()> {

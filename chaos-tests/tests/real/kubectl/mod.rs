@@ -33,6 +33,7 @@ mod original;
 mod owners;
 mod pods;
 mod probe_server;
+mod provisioners;
 mod readiness;
 mod reboot;
 mod resources;

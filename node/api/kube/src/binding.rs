@@ -15,12 +15,15 @@ use crate::cursor::Cursor;
 use crate::names::{Key, Names as _};
 use crate::object_index::ObjectIndex;
 use crate::selector::selects;
+use crate::storage_class;
 use crate::{links, quantity};
 
 const CLAIM: &str = "PersistentVolumeClaim";
 const VOLUME: &str = "PersistentVolume";
 /// The start of the link. The name after it is empty if the claim has no PersistentVolume.
 const BINDS: &str = "binds ";
+/// The annotation of a PersistentVolume with the uid of its claim, after that was deleted through the API.
+pub const DISCARDED: &str = "swarm/discarded-by";
 
 /// The name under which a claim's native volume is shown as a PersistentVolume.
 pub fn provisioned_name(namespace: &str, claim: &str) -> String {
@@ -46,6 +49,17 @@ pub fn claim_of<'a>(view: &'a View, volume: &str) -> Option<&'a Arc<Resource>> {
         view.resources.of_kind(CLAIM, None).filter(|it| linked_name(&it.spec).is_none());
     let found = linked.or_else(|| provisioned_for(volume)).and_then(|it| view.resources.get(&it));
     found.or_else(|| earlier.find(|it| volume_of(view, &it.spec.key).as_deref() == Some(volume)))
+}
+
+/// Whether a PersistentVolume is left to its provisioner for deletion. No claim binds it any more.
+pub fn is_discarded(view: &View, volume: &ResourceKey) -> bool {
+    ObjectIndex::new(view).get(volume).is_some_and(|it| has_discard_mark(&it))
+}
+
+fn has_discard_mark(volume: &Cursor<'_>) -> bool {
+    let mark = volume.get("metadata.annotations").map().remove(DISCARDED);
+    mark.is_some_and(|it| it == volume.get("spec.claimRef.uid").str())
+        && volume.get("spec.persistentVolumeReclaimPolicy").str() == "Delete"
 }
 
 /// The name in a claim's link.
@@ -76,10 +90,10 @@ pub(crate) fn asked<'a>(claim: &Cursor<'a>) -> Option<&'a str> {
 
 /// Whether a claim, or the template of one, can only be satisfied by a PersistentVolume.
 pub(crate) fn is_static(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> bool {
-    let provisions_nothing = |name| crate::storage_class::provisions_nothing(world, name);
+    let provisions_nothing = |name: String| storage_class::provisions_nothing(world, &name);
     !world.view.is_tenant(&claim.key().home())
         && (asked(claim).is_some()
-            || claim.get("spec.storageClassName").text().is_some_and(provisions_nothing))
+            || storage_class::of_claim(world, claim).is_some_and(provisions_nothing))
 }
 
 /// Whether a claim has a native volume. With `is_new`, a volume without users and data does not count.
@@ -108,8 +122,12 @@ fn choose(world: &ObjectIndex<'_>, claim: &Cursor<'_>, is_new: bool) -> Option<S
     };
     let size = |it: &Cursor<'_>| quantity::units(it.get("spec.capacity.storage").str());
     let (selector, modes) = (spec.get("selector"), spec.get("accessModes").texts());
+    let own = spec.get("storageClassName").text().map(str::to_owned);
+    let class = own.or_else(|| {
+        storage_class::of_claim(world, claim).filter(|_| is_new && is_static(world, claim))
+    });
     let fits = |it: &Cursor<'_>| {
-        Some(it.get("spec.storageClassName").str()) == spec.get("storageClassName").text()
+        Some(it.get("spec.storageClassName").str()) == class.as_deref()
             && size(it) >= quantity::units(spec.get("resources.requests.storage").str())
             && (selector.node.is_none() || selects(&selector, &it.get("metadata.labels").map()))
             && (!is_new
@@ -123,7 +141,10 @@ fn choose(world: &ObjectIndex<'_>, claim: &Cursor<'_>, is_new: bool) -> Option<S
             Some(asked) => asked == name && (!is_new || is_open || is_reserved(it)),
             None => is_reserved(it) || is_open && fits(it),
         };
-        is_meant && !is_provisioned(it) && world.linked(&format!("{BINDS}{name}")).is_empty()
+        is_meant
+            && !is_provisioned(it)
+            && !has_discard_mark(it)
+            && world.linked(&format!("{BINDS}{name}")).is_empty()
     });
     let peers = if is_new && volumes.len() > 1 { peers(world, key) } else { Vec::new() };
     let rank = |it: &&Cursor<'_>| {

@@ -136,8 +136,10 @@ fn field(view: &View, task: &Task, owner: &Key, path: &str) -> Option<String> {
             let context = Context::of(task.service, "", task.id, task.slot);
             expand(&stored(&pod_name(&owner.kind, &owner.name)), &context).ok()?
         }
-        ("metadata.uid", _) if owner.kind == "Pod" => view.resources.get(owner)?.id.to_string(),
-        ("metadata.uid", _) => task.id.to_string(),
+        ("metadata.uid", _) if owner.kind == "Pod" => {
+            view.resources.get(owner)?.id.uid().to_string()
+        }
+        ("metadata.uid", _) => task.id.uid().to_string(),
         ("spec.nodeName", _) => view.unique_name(node),
         ("status.podIP" | "status.podIPs", Some(it)) => {
             view.addresses.get(&(it.network, Holder::Task(task.id)))?.to_string()

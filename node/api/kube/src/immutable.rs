@@ -32,6 +32,11 @@ pub(crate) fn check(before: &ObjectIndex<'_>, old: &Cursor<'_>, new: &Cursor<'_>
             || kind == "PersistentVolumeClaim"
                 && at.node.is_none()
                 && (old.get("spec").get(field).str() == "local-path"
+                    || *field == "storageClassName"
+                        && old
+                            .get("metadata.annotations")
+                            .map()
+                            .contains_key(crate::provisioner::ASKS[0])
                     || crate::binding::provisioned_for(old.get("spec").get(field).str()).is_some());
         if (!was.is_empty() || *field == "selector") && was != value(new, field) && !is_missing {
             at.refuse(REASON);

@@ -41,6 +41,7 @@ mod ownership;
 mod pod;
 mod pod_metadata;
 mod pod_template;
+pub mod provisioner;
 mod published_ports;
 mod quantity;
 mod record;

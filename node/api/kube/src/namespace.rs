@@ -200,12 +200,9 @@ pub fn counted_kind(key: &str) -> Option<&str> {
 pub fn count_of(key: &str, object: &Value) -> usize {
     let spec = &object["spec"];
     let ports = spec["ports"].as_array().into_iter().flatten();
-    let allocates = spec["allocateLoadBalancerNodePorts"] != false;
     match (key, spec["type"].as_str()) {
-        (NODE_PORTS, Some("NodePort")) => ports.count(),
-        (NODE_PORTS, Some("LoadBalancer")) => {
-            ports.filter(|it| allocates || it["nodePort"].as_u64() > Some(0)).count()
-        }
+        // A load balancer can get node ports although it asks for none.
+        (NODE_PORTS, Some("NodePort" | "LoadBalancer")) => ports.count(),
         (LOAD_BALANCERS, Some("LoadBalancer")) => 1,
         (NODE_PORTS | LOAD_BALANCERS, _) => 0,
         _ => 1,

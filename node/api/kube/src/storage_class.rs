@@ -35,16 +35,29 @@ fn provisioner(world: &ObjectIndex<'_>, class: &str) -> Option<String> {
     Some(world.get(&Key::new("StorageClass", "", class))?.get("provisioner").str().to_owned())
 }
 
-/// Whether the claims of `class` get no directory of a node.
-pub(crate) fn provisions_nothing(world: &ObjectIndex<'_>, class: &str) -> bool {
+/// Whether a provisioner is another program.
+fn is_foreign(name: &str) -> bool {
     // The domain of a provisioner says nothing: `cluster.local/nfs` is a share.
-    let is_foreign =
-        |name: String| name != MIRROR && !is_local(name.trim_start_matches("cluster.local/"));
-    class.is_empty() || provisioner(world, class).is_some_and(is_foreign)
+    name != MIRROR && !is_local(name.trim_start_matches("cluster.local/"))
 }
 
-fn of_claim(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<String> {
-    let default = || world.of_kind("StorageClass", None).into_iter().find(is_default);
+/// Whether the claims of `class` get no directory of a node.
+pub(crate) fn provisions_nothing(world: &ObjectIndex<'_>, class: &str) -> bool {
+    class.is_empty() || provisioner(world, class).is_some_and(|it| is_foreign(&it))
+}
+
+/// The program that makes the PersistentVolumes of `class`.
+pub(crate) fn outside_provisioner(world: &ObjectIndex<'_>, class: &str) -> Option<String> {
+    provisioner(world, class).filter(|it| it != NONE && is_foreign(it))
+}
+
+/// The class that a claim or a template names, or else the default one.
+pub(crate) fn of_claim(world: &ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<String> {
+    // As in Kubernetes, a later default class wins over the one that the cluster has started with.
+    let default = || {
+        let all = world.of_kind("StorageClass", None).into_iter().filter(is_default);
+        all.min_by_key(|it| it.key().name == "local-path")
+    };
     let own = claim.get("spec.storageClassName").text().map(str::to_owned);
     own.or_else(|| Some(default()?.key().name.clone()))
 }
@@ -66,7 +79,8 @@ pub(crate) fn check_parameters(class: &Cursor<'_>) {
     if is_mirror && at.map().get("copies").is_some_and(|it| !matches!(&**it, "2" | "3")) {
         at.refuse("copies must be 2 or 3");
     }
-    if at.map().keys().any(|it| !(is_mirror && it == "copies")) {
+    let is_known = |it: &String| is_mirror && it == "copies";
+    if !is_foreign(class.get("provisioner").str()) && !at.map().keys().all(is_known) {
         at.warn("each volume is a directory of a node, or has the `copies` of swarm/mirror");
     }
 }
@@ -100,8 +114,16 @@ pub(crate) fn check(world: &ObjectIndex<'_>, claim: &Cursor<'_>, has_directory: 
         None if has_directory && class.is_empty() => UNBOUND.to_owned(),
         Some(name) if has_directory && name == NONE => UNBOUND.to_owned(),
         None if has_directory && !is_local(class) => "there is no such class".to_owned(),
-        Some(name) if name != NONE && provisions_nothing(world, class) => {
-            format!("the provisioner {name} is not called")
+        Some(name) if name != NONE && is_foreign(&name) => {
+            let class = world.get(&Key::new("StorageClass", "", class));
+            match class
+                .is_some_and(|it| it.get("volumeBindingMode").str() == "WaitForFirstConsumer")
+            {
+                true => {
+                    format!("the provisioner {name} is only asked with volumeBindingMode Immediate")
+                }
+                false => format!("the provisioner {name} is not built in"),
+            }
         }
         Some(_) | None => return,
     };

@@ -5,7 +5,7 @@
 use crate::cursor::Cursor;
 use crate::names::{Key, Names as _};
 use crate::object_index::{ObjectIndex, WORKLOADS, template};
-use crate::{binding, claim, claim_template, quantity, retention, storage_class};
+use crate::{binding, claim, claim_template, provisioner, quantity, retention, storage_class};
 
 const CLAIM: &str = "PersistentVolumeClaim";
 const VOLUME: &str = "PersistentVolume";
@@ -15,7 +15,7 @@ pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
     match root.key().kind.as_str() {
         CLAIM if claim::is_provisioned(world, root) => check_directory(root),
         CLAIM => check_bound(world, root),
-        VOLUME if !binding::is_provisioned(root) => check_volume(root),
+        VOLUME if !binding::is_provisioned(root) => check_volume(world, root),
         kind if WORKLOADS.contains(&kind) => check_templates(world, root),
         _ => return,
     }
@@ -128,9 +128,9 @@ fn check_bound(world: &ObjectIndex<'_>, claim: &Cursor<'_>) {
     }
 }
 
-fn check_volume(volume: &Cursor<'_>) {
+fn check_volume(world: &ObjectIndex<'_>, volume: &Cursor<'_>) {
     let policy = volume.get("spec.persistentVolumeReclaimPolicy");
-    if matches!(policy.str(), "Delete" | "Recycle") {
+    if matches!(policy.str(), "Delete" | "Recycle") && !provisioner::is_disposable(world, volume) {
         policy.warn("the files stay after the claim: only provisioned volumes are deleted");
     }
     let options = volume.get("spec.mountOptions");

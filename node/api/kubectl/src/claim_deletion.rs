@@ -9,11 +9,13 @@ use std::time::Duration;
 use http::StatusCode;
 use swarm_data::volume_users::{services, uses_data};
 use swarm_kube::dormant::{self, WHEN_DELETED};
+use swarm_kube::provisioner;
 use swarm_model::feature::Feature;
 use swarm_model::id::NodeId;
 use swarm_model::kind::{Declaration as _, Kind, ObjectSpec};
 use swarm_model::meta::Revision;
 use swarm_model::object::Object;
+use swarm_model::resource::Resource;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
@@ -329,8 +331,17 @@ fn stay(volume: &Object, why: &str) -> String {
     format!("the volume {name} stays, because {why}: `swarm volume rm {name}` deletes its data")
 }
 
+/// The warning for a claim whose PersistentVolume goes with it.
+pub(crate) fn discarded(volume: &Resource) -> String {
+    format!("the provisioner deletes the volume {} when no pod mounts it", volume.spec.key.name)
+}
+
 /// The warning for a claim that has no volume, because its files are in the directory of a PersistentVolume.
 fn of_persistent_volume(snapshot: &Snapshot, claim: &Record) -> Option<String> {
+    let record = snapshot.view.resources.get(&claim.key());
+    if let Some(volume) = record.and_then(|it| provisioner::disposable_volume(&snapshot.view, it)) {
+        return Some(discarded(volume));
+    }
     let may_be_bound = snapshot.view.resources.of_kind("PersistentVolume", None).next().is_some();
     (may_be_bound && claims::volume_of(snapshot, claim).is_none()).then(|| {
         format!(

@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use swarm_control::declare::STILL_USED;
-use swarm_kube::{Changes, Object, WORKLOADS, links};
+use swarm_kube::{Changes, Object, WORKLOADS, links, provisioner};
 use swarm_model::edit::{Edit, Query};
 use swarm_model::feature::Feature;
 use swarm_model::resource::{Resource, ResourceKey};
@@ -125,7 +125,10 @@ async fn delete(
     let (current, key) = (Current::read(node, target).boxed().await?, target.key());
     if current.derived(target).is_some() {
         // Kubernetes would create such an object again at once. kubectl waits until the answer's uid is gone.
-        return Ok(success(target, &json!({"metadata": {"uid": store::new_id(node).to_string()}})));
+        return Ok(success(
+            target,
+            &json!({"metadata": {"uid": store::new_id(node).uid().to_string()}}),
+        ));
     }
     let old = current.old.as_ref().ok_or_else(|| target.not_found())?;
     check_allowed(current.view(), target, options)?;
@@ -138,6 +141,12 @@ async fn delete(
     {
         finalizers::set(&mut body, ORPHAN, policy == Policy::Orphan);
         finalizers::set(&mut body, FOREGROUND, policy == Policy::Foreground);
+    }
+    let volume =
+        current.record.as_ref().and_then(|it| provisioner::disposable_volume(current.view(), it));
+    if let Some(volume) = volume.filter(|_| body["metadata"]["deletionTimestamp"].is_null()) {
+        finalizers::set(&mut body, finalizers::DISCARD, true);
+        warnings.push(claim_deletion::discarded(volume));
     }
     let grace =
         options.grace_seconds.or(old.shown["spec"]["terminationGracePeriodSeconds"].as_i64());
@@ -160,7 +169,7 @@ async fn delete(
         warnings.extend(remove(node, current.view(), target, options.is_dry).boxed().await?);
         if current.record.is_none() {
             // The claim of a StatefulSet's pod comes back, empty, with the same uid.
-            stored::set_meta(&mut answer, "uid", store::new_id(node).to_string().into());
+            stored::set_meta(&mut answer, "uid", store::new_id(node).uid().to_string().into());
         }
         let is_echoed = ECHOED.split(' ').any(|it| it == key.kind);
         return Ok(if is_echoed { answer } else { success(target, &answer) });
@@ -205,7 +214,7 @@ async fn store_mark(
     } else {
         store::edit(node, view, vec![Edit::PutResource { id, spec: Box::new(spec) }], false).await?
     };
-    stored::set_meta(answer, "uid", id.to_string().into());
+    stored::set_meta(answer, "uid", id.uid().to_string().into());
     stored::set_meta(answer, "resourceVersion", revision.to_string().into());
     Ok(())
 }
@@ -346,7 +355,7 @@ pub(crate) async fn delete_one(
     if now.meta != record.meta {
         return Err(store::outdated());
     }
-    let mut preconditions = json!({"uid": record.id.to_string()});
+    let mut preconditions = json!({"uid": record.id.uid().to_string()});
     if crate::show::is_as_stored(&key.kind) {
         preconditions["resourceVersion"] = record.meta.version.to_string().into();
     }

@@ -11,6 +11,8 @@ use crate::stored::{items, set_meta, text};
 pub(crate) const ORPHAN: &str = "orphan";
 /// The dependents are deleted before the owner goes.
 pub(crate) const FOREGROUND: &str = "foregroundDeletion";
+/// A claim waits for its pods, and then leaves its volume to the provisioner for deletion.
+pub(crate) const DISCARD: &str = "swarm/discard-volume";
 /// The finalizers of Kubernetes' own controllers. The cluster does their work as a part of each removal.
 const BUILT_IN: [&str; 3] = [
     "batch.kubernetes.io/job-tracking",

@@ -49,7 +49,7 @@ impl Item {
             let (head, tail) = text.split_at(metadata + 1);
             text = format!(r#"{head}"generation":{},{tail}"#, resource.meta.version.0).into();
         }
-        let (id, created) = (resource.id, resource.meta.created_at.to_string());
+        let (id, created) = (resource.id.uid(), resource.meta.created_at.to_string());
         Some(Self {
             key: Self::key(&key.namespace, &key.name),
             version: resource.meta.version.0,

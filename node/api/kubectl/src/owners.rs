@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 use swarm_kube::links;
+use swarm_model::id::ObjectId;
 use swarm_model::resource::ResourceKey;
+use swarm_model::uid::Uid;
 use swarm_model::view::View;
 
 use crate::admission::Review;
@@ -81,9 +83,10 @@ pub(crate) fn target_of(view: &View, dependent: &ResourceKey, reference: &Value)
 
 pub(crate) fn owner(node: &Node, view: &View, dependent: &ResourceKey, reference: &Value) -> Owner {
     let uid = text(&reference["uid"]);
-    // A UUID was copied from Kubernetes. Earlier releases ignored such an owner, so neither an upgrade nor the
-    // same manifest may delete the object and its data.
-    if uid.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+    let id = Uid::parse(uid).map(|it| ObjectId::from_raw(it.0));
+    // Another UUID was copied from Kubernetes. Earlier releases ignored such an owner, so neither an upgrade
+    // nor the same manifest may delete the object and its data.
+    if id.is_none() && uid.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
         return Owner::Stored;
     }
     let Some(target) = target_of(view, dependent, reference) else {
@@ -93,7 +96,7 @@ pub(crate) fn owner(node: &Node, view: &View, dependent: &ResourceKey, reference
         let is_unknown =
             Kind::of_object(view, text(&reference["apiVersion"]), text(&reference["kind"]))
                 .is_none();
-        let id = uid.parse().ok().filter(|_| is_custom && is_unknown);
+        let id = id.filter(|_| is_custom && is_unknown);
         // The reference may also have a wrong type, and its owner may exist.
         let is_gone =
             id.is_some_and(|id| !has_custom(view, dependent, text(&reference["name"]), id));
@@ -102,7 +105,7 @@ pub(crate) fn owner(node: &Node, view: &View, dependent: &ResourceKey, reference
     match view.resources.get(&target.key()) {
         // A namespace has its name as its uid until it is declared.
         Some(it)
-            if it.id.to_string() != uid
+            if it.id.uid().to_string() != uid
                 && (it.spec.key.kind != "Namespace" || uid != target.name) =>
         {
             Owner::Gone
@@ -123,12 +126,7 @@ pub(crate) fn owner(node: &Node, view: &View, dependent: &ResourceKey, reference
 }
 
 /// Whether an object of any custom kind has this name and id.
-fn has_custom(
-    view: &View,
-    dependent: &ResourceKey,
-    name: &str,
-    id: swarm_model::id::ObjectId,
-) -> bool {
+fn has_custom(view: &View, dependent: &ResourceKey, name: &str, id: ObjectId) -> bool {
     let kinds = crate::definition::records(view, None).map(|it| &it.spec.key.name);
     let mut keys = kinds
         .flat_map(|kind| [&*dependent.namespace, ""].map(|it| ResourceKey::new(kind, it, name)));

@@ -80,7 +80,7 @@ pub(crate) fn check_size(spec: &ResourceSpec, old: Option<&Resource>) -> Result<
 }
 
 pub(crate) fn new_id(node: &Node) -> ObjectId {
-    ObjectId::from_raw(node.0.backend().draw_id())
+    node.0.backend().draw_resource_id()
 }
 
 /// What must be unchanged for a write of the object `key`.

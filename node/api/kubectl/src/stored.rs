@@ -17,7 +17,7 @@ pub(crate) fn body(resource: &Resource) -> Value {
 /// The stored body with its [`IDENTITY`].
 pub(crate) fn object(resource: &Resource) -> Value {
     let mut object = body(resource);
-    identify(&mut object, &resource.id.to_string(), &resource.meta);
+    identify(&mut object, &resource.id.uid().to_string(), &resource.meta);
     object
 }
 

@@ -244,7 +244,7 @@ impl Write<'_> {
                 meta.version = revision.into();
             }
         }
-        stored::identify(object, &id.to_string(), &meta);
+        stored::identify(object, &id.uid().to_string(), &meta);
         if is_dry && old.is_none() {
             set_meta(object, "resourceVersion", Value::Null);
         }
@@ -376,7 +376,7 @@ impl Write<'_> {
             edit::add_defaults(target, &mut result);
         }
         if result["metadata"]["uid"].is_null() {
-            set_meta(&mut result, "uid", store::new_id(node).to_string().into());
+            set_meta(&mut result, "uid", store::new_id(node).uid().to_string().into());
             set_meta(&mut result, "creationTimestamp", self.edit.now.as_str().into());
         }
         if target.resource.kind() == "Secret" {

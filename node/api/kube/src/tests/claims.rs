@@ -292,7 +292,7 @@ fn a_claim_gets_no_local_disk_silently_if_its_class_promises_another() {
         ("example.com/local-path", "storageClassName: keep", true, None),
         ("example.com/nas", "storageClassName: keep", false, Some("needs a PersistentVolume")),
         ("cluster.local/nfs", "storageClassName: keep", false, Some("needs a PersistentVolume")),
-        ("example.com/nas", "", true, Some("disk of one node")),
+        ("example.com/nas", "", false, Some("needs a PersistentVolume")),
         ("local", "storageClassName: replicated", true, Some("no such class")),
     ] {
         let mut state = State::default();
@@ -326,8 +326,10 @@ fn the_class_mirrored_gives_a_claim_copies_of_its_size() {
 }
 
 #[test]
-fn only_the_mirror_takes_a_parameter() {
-    for (provisioner, count) in [("swarm/mirror", 0), ("example.com/nas", 1)] {
+fn a_directory_takes_no_parameter() {
+    for (provisioner, count) in
+        [("swarm/mirror", 0), ("example.com/nas", 0), ("example.com/local", 1)]
+    {
         let text = format!(
             "{{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {{name: three}}, \
              provisioner: {provisioner}, parameters: {{copies: '3'}}}}"

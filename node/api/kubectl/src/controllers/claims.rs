@@ -71,7 +71,7 @@ impl Set<'_> {
 
     /// Creates a missing claim, or corrects the owner of one. Returns whether it has done so.
     async fn provide(&self) -> Result<bool, Error> {
-        let (key, uid) = (&self.record.spec.key, self.record.id.to_string());
+        let (key, uid) = (&self.record.spec.key, self.record.id.uid().to_string());
         for template in self.templates() {
             let name = text(&template["metadata"]["name"]);
             let volume = template_volume(self.view, &key.namespace, &key.name, name);
@@ -105,6 +105,21 @@ impl Set<'_> {
         let Some(target) = deletion::target_of(self.view, key) else { return Ok(false) };
         let metadata = json!({"name": key.name, "namespace": key.namespace});
         let mut claim = json!({"apiVersion": "v1", "kind": CLAIM, "metadata": metadata, "spec": template["spec"]});
+        if claim["spec"]["storageClassName"].is_null() {
+            // The default class may have changed since the first claim.
+            let first = claim_template::claim(
+                &self.record.spec.key,
+                text(&template["metadata"]["name"]),
+                1,
+            );
+            let first =
+                self.view.resources.get(&first).map(|it| stored::body(it)).unwrap_or_default();
+            set(
+                &mut claim,
+                &["spec", "storageClassName"],
+                first["spec"]["storageClassName"].clone(),
+            );
+        }
         stored::copy_meta(&mut claim, template, &["labels", "annotations"]);
         for (label, value) in entries(&self.body["spec"]["selector"]["matchLabels"]) {
             set(&mut claim, &["metadata", "labels", label], value.clone());
@@ -118,7 +133,7 @@ impl Set<'_> {
 
     /// Stores an Event with the reason why a claim was refused, as by a quota. Retries add none.
     async fn report(&self, claim: &str, why: &str) -> Result<(), Error> {
-        let (set, uid) = (&self.record.spec.key, self.record.id.to_string());
+        let (set, uid) = (&self.record.spec.key, self.record.id.uid().to_string());
         let key = ResourceKey::new("Event", &set.namespace, &format!("{claim}.{uid}"));
         let target = deletion::target_of(self.view, &key)
             .filter(|_| self.view.resources.get(&key).is_none());

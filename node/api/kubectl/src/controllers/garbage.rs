@@ -33,7 +33,8 @@ fn has_owners(record: &Resource) -> bool {
 }
 
 fn dependents(view: &View, owner: &Resource) -> Vec<Arc<Resource>> {
-    let (link, home) = (format!("{}{}", links::OWNED_BY, owner.id), &owner.spec.key.namespace);
+    let (link, home) =
+        (format!("{}{}", links::OWNED_BY, owner.id.uid()), &owner.spec.key.namespace);
     view.resources
         .linked(&link)
         .filter(|it| home.is_empty() || it.spec.key.namespace == *home)
@@ -59,7 +60,7 @@ fn marked_owners<'a>(view: &'a View, dependent: &Resource) -> Vec<&'a Arc<Resour
     let body = stored::body(dependent);
     let owners = items(&body["metadata"]["ownerReferences"]).iter().filter_map(|reference| {
         let found = view.resources.get(&target_of(view, &dependent.spec.key, reference)?.key());
-        found.filter(|it| is_terminating(it) && reference["uid"] == it.id.to_string())
+        found.filter(|it| is_terminating(it) && reference["uid"] == it.id.uid().to_string())
     });
     owners.collect()
 }
@@ -96,7 +97,7 @@ pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Ne
 
 /// Does the next step for an object that is marked for deletion.
 async fn finish(node: &Node, view: &View, record: &Resource, body: &Value) -> Next {
-    let (key, uid, names) = (&record.spec.key, record.id.to_string(), finalizers::of(body));
+    let (key, uid, names) = (&record.spec.key, record.id.uid().to_string(), finalizers::of(body));
     let done = if names.contains(&ORPHAN) {
         let all = dependents(view, record);
         for dependent in &all {
@@ -158,7 +159,7 @@ async fn stop(node: &Node, view: &View, record: &Resource) -> Next {
 /// Whether an owner has to wait for a dependent. It does not wait for one that waits for it in turn, and an
 /// object of the cluster does not wait for a tenant.
 fn is_blocked(view: &View, owner: &Resource) -> bool {
-    let (mut above, mut at, uid) = (vec![owner], 0, owner.id.to_string());
+    let (mut above, mut at, uid) = (vec![owner], 0, owner.id.uid().to_string());
     while let Some(next) = above.get(at).copied().filter(|_| above.len() < CYCLE_MAX) {
         for found in marked_owners(view, next) {
             if above.iter().all(|it| it.id != found.id) {

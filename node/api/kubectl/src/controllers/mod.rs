@@ -10,6 +10,7 @@ mod garbage;
 mod ingresses;
 mod jobs;
 mod namespaces;
+mod provisioners;
 mod runner;
 mod tolerations;
 mod volumes;
@@ -32,6 +33,9 @@ const ALL: &[Controller] = &[
     Controller(ingresses::wakes, |node, view, key| ingresses::reconcile(node, view, key).boxed()),
     Controller(jobs::wakes, |node, view, key| jobs::reconcile(node, view, key).boxed()),
     Controller(namespaces::wakes, |node, view, key| namespaces::reconcile(node, view, key).boxed()),
+    Controller(provisioners::wakes, |node, view, key| {
+        provisioners::reconcile(node, view, key).boxed()
+    }),
     Controller(tolerations::wakes, |node, view, key| {
         tolerations::reconcile(node, view, key).boxed()
     }),

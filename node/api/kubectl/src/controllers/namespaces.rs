@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use serde_json::{Value, json};
-use swarm_kube::{WORKLOADS, links};
+use swarm_kube::{WORKLOADS, links, provisioner};
 use swarm_model::feature::Feature;
 use swarm_model::ordering::OrderBy as _;
 use swarm_model::resource::{Resource, ResourceKey};
@@ -52,7 +52,9 @@ pub(super) async fn reconcile(node: &Node, view: &View, key: &ResourceKey) -> Ne
     // Claims go with the namespace itself, which decides about their data.
     content.retain(|it| {
         it.spec.key.kind != "PersistentVolumeClaim"
-            || !is_forced && !finalizers::of(&stored::body(it)).is_empty()
+            || !is_forced
+                && (!finalizers::of(&stored::body(it)).is_empty()
+                    || provisioner::disposable_volume(view, it).is_some())
     });
     content.order_by_key(|it| !WORKLOADS.contains(&&*it.spec.key.kind));
     if is_forced {
@@ -90,9 +92,15 @@ fn due(
     let has_pods = view
         .services_with(Feature::Removing)
         .any(|it| it.spec.namespace.as_str() == namespace && super::garbage::has_pods(view, it));
+    // Orphaned pods go with the namespace itself.
+    let has_orphans =
+        || view.services_with(Feature::Namespace(namespace)).any(|it| it.spec.is_orphaned);
     if has_pods || content.iter().any(is_first) {
         content.retain(is_first);
-    } else if content.iter().any(|it| WORKLOADS.contains(&&*it.spec.key.kind)) {
+    } else if content.iter().any(|it| {
+        WORKLOADS.contains(&&*it.spec.key.kind)
+            || has_orphans() && it.spec.key.kind != "NetworkPolicy"
+    }) {
         content.retain(|it| it.spec.key.kind != "NetworkPolicy");
     }
     (has_pods || !content.is_empty()).then_some(content)

@@ -75,6 +75,7 @@ pub(super) async fn reconcile(
         {
             return deletion::delete_all(node, view, vec![volume.clone()]).await.map(|()| None);
         }
+        (None, Some(_)) if binding::is_discarded(view, key) => "Released",
         // As in Kubernetes, nothing deletes files that an administrator has provided.
         (None, Some(_)) => "Failed",
     };

@@ -132,7 +132,7 @@ pub(super) fn volumes(snapshot: &Snapshot) -> Vec<Draft<'_>> {
     let declared = declared.filter_map(|record| {
         let (volume, mut claim) =
             (claims::volume_of(snapshot, record)?, record.object.json.clone());
-        stored::identify(&mut claim, &record.id.to_string(), &record.meta);
+        stored::identify(&mut claim, &record.id.uid().to_string(), &record.meta);
         provision_own(&mut claim, volume);
         Some(of_volume(
             snapshot,

@@ -95,7 +95,7 @@ fn of_pods(
             .addresses
             .push((address, conditions));
     }
-    let mut own = metadata(format!("{}-endpoints", record.id), &record.meta);
+    let mut own = metadata(record.id.uid().derived("endpoints"), &record.meta);
     (own["name"], own["namespace"]) = (record.name().into(), record.namespace().into());
     own["resourceVersion"] = version.0.to_string().into();
     set(&mut own, &["labels"], record.object.json["metadata"]["labels"].clone());
@@ -175,7 +175,7 @@ fn slices(service: &Record, mut own: Value, manager: &str, subsets: Vec<Subset>)
         if at > 0 {
             set(&mut own, &["name"], format!("{}.{at}", service.name()).into());
         }
-        set(&mut own, &["uid"], format!("{}-slice-{at}", service.id).into());
+        set(&mut own, &["uid"], service.id.uid().derived(format!("slice-{at}")).into());
         let endpoints: Value = subset.addresses.into_iter().map(endpoint).collect();
         json!({
             "kind": "EndpointSlice", "apiVersion": "discovery.k8s.io/v1", "metadata": own,

@@ -169,7 +169,7 @@ fn selector_text(selector: &Value) -> String {
 
 /// A record with its defaults and its status; `None` if its service or balancer was removed.
 fn shown(snapshot: &Snapshot, record: &Record) -> Option<Value> {
-    let mut object = json!({"metadata": cluster::metadata(record.id, &record.meta)});
+    let mut object = json!({"metadata": cluster::metadata(record.id.uid(), &record.meta)});
     if swarm_kube::WORKLOADS.contains(&record.kind()) || record.kind() == "PodDisruptionBudget" {
         object["metadata"]["generation"] = record.meta.version.0.into();
     }

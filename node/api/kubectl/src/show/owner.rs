@@ -18,14 +18,14 @@ impl Owner {
     /// The workload itself as an owner.
     pub(super) fn of(record: &Record) -> Self {
         let (version, kind) = (record.text("/apiVersion").to_owned(), record.kind().to_owned());
-        Self { version, kind, name: record.name().to_owned(), uid: record.id.to_string() }
+        Self { version, kind, name: record.name().to_owned(), uid: record.id.uid().to_string() }
     }
 
     /// The object of `kind` that is derived from a workload. `suffix` is the hash of a template, or the number of
     /// a run.
     pub(super) fn below(record: &Record, kind: &str, suffix: impl std::fmt::Display) -> Self {
         let own = Self::of(record);
-        let (name, uid) = (format!("{}-{suffix}", own.name), format!("{}-{suffix}", own.uid));
+        let (name, uid) = (format!("{}-{suffix}", own.name), record.id.uid().derived(&suffix));
         Self { kind: kind.to_owned(), name, uid, ..own }
     }
 

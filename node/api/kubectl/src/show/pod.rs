@@ -89,8 +89,8 @@ impl<'a> Pod<'a> {
 
     pub(crate) fn uid(&self) -> String {
         match self.record.kind() {
-            "Pod" => self.record.id.to_string(),
-            _ => self.task.task.id.to_string(),
+            "Pod" => self.record.id.uid().to_string(),
+            _ => self.task.task.id.uid().to_string(),
         }
     }
 
@@ -208,7 +208,7 @@ impl<'a> Pod<'a> {
     pub(crate) fn json(&self, snapshot: &Snapshot) -> Value {
         let (task, owner) = (&self.task.task, self.owner(snapshot));
         let revision = snapshot.rollout(self.record).of_task(task);
-        let (template, mut metadata) = (&revision.template, metadata(task.id, &task.meta));
+        let (template, mut metadata) = (&revision.template, metadata(task.id.uid(), &task.meta));
         (metadata["name"], metadata["namespace"]) =
             (self.name.as_str().into(), self.record.namespace().into());
         let own = self.amendment(&revision.hash);

@@ -10,7 +10,7 @@ use swarm_control::declare::Set;
 use swarm_kube::{Changes, Finding, Request, hook};
 use swarm_model::command::Op;
 use swarm_model::edit::{Edit, Query};
-use swarm_model::id::{ObjectId, RequestId, ServiceId};
+use swarm_model::id::{RequestId, ServiceId};
 use swarm_model::meta::Revision;
 use swarm_model::namespace::Namespace;
 use swarm_model::outcome::Rejection;
@@ -234,8 +234,7 @@ pub(crate) async fn commit(
     let request = ApplyRequest::new(changes.objects, changes.services);
     let mut complete = apply::complete(api, &read.view, request, options.pull).await?;
     (complete.declared.set, complete.declared.removed_ids) = (options.set.clone(), changes.removed);
-    let stored =
-        changes.resources.into_iter().map(|it| (ObjectId::from_raw(api.backend.draw_id()), it));
+    let stored = changes.resources.into_iter().map(|it| (api.backend.draw_resource_id(), it));
     complete.records = Records {
         stored: stored.collect(),
         removed: changes.removed_resources,

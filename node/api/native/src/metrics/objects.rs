@@ -237,7 +237,7 @@ impl<'a> Writer<'a> {
             task.node.map_or_else(|| pod.clone(), |it| pod.with("node", self.nodes.get(it)));
         let info =
             placed.with("created_by_kind", workload.kind).with("created_by_name", workload.name);
-        self.flag("kube_pod_info", "A pod.", &info.with("uid", task.id), true);
+        self.flag("kube_pod_info", "A pod.", &info.with("uid", task.id.uid()), true);
         let phase = match task.status.state {
             ObservedState::Complete => "Succeeded",
             state if state.is_terminal() => "Failed",
