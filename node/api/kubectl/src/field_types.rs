@@ -5,7 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use swarm_kube::schema::{self, Member};
-use swarm_model::units::Timestamp;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// The nesting limit of an object. Its field managers add a few levels, and the parser reads 128.
 const DEPTH_MAX: usize = 100;
@@ -67,7 +68,8 @@ fn item(value: &mut Value, member: &Member) -> Result<(), String> {
     }
     let text = value.as_str();
     let is_int = value.as_i64().is_some_and(|it| i32::try_from(it).is_ok() || member.is_wide());
-    let is_time = |it: &str| Timestamp::parse_rfc3339(it).is_ok() && !it.contains([' ', 't', 'z']);
+    let is_time =
+        |it: &str| OffsetDateTime::parse(it, &Rfc3339).is_ok() && !it.contains([' ', 't', 'z']);
     let (is_valid, expected) = match member.item() {
         "text" => (text.is_some(), "a string"),
         "bool" => (value.is_boolean(), "true or false"),
