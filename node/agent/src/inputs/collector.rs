@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use swarm_model::catalog::Value;
@@ -22,6 +23,8 @@ use crate::container::{Order, is_unconfined};
 const ROOT: &str = "/var/log";
 /// The time between two searches for new files.
 const POLL: Duration = Duration::from_secs(1);
+/// One thread at a time changes the links.
+static TURN: Mutex<()> = Mutex::new(());
 
 fn mounts_logs(spec: &ContainerSpec) -> bool {
     spec.program.mounts.iter().any(|mount| {
@@ -67,7 +70,7 @@ impl Inputs {
 
     /// Keeps the links current.
     pub(crate) async fn show_logs(&self) -> Infallible {
-        let (mut shown, mut has_failed) = (None, false);
+        let (mut shown, mut has_failed, alive) = (None, false, Arc::new(()));
         loop {
             // The view indexes only the tasks that have not ended. The sandbox of each pod has a log.
             let store = LogStore::at(self.store());
@@ -81,10 +84,12 @@ impl Inputs {
                         .flatten(),
                 )
             };
-            let (store, before) = (self.store(), shown.take());
+            let (store, before, alive) = (self.store(), shown.take(), Arc::downgrade(&alive));
             let update = move || {
                 let links = PodLinks::of(&store, &logs);
-                if before.as_ref() != Some(&links) {
+                let _turn = TURN.lock();
+                // The job outlives a cancelled loop, and must not undo `hide_logs`.
+                if alive.strong_count() > 0 && before.as_ref() != Some(&links) {
                     links.write(Path::new(ROOT))?;
                 }
                 Ok::<_, std::io::Error>(links)
@@ -116,8 +121,12 @@ impl Inputs {
         };
         if view.tasks_on(node).all(|it| !is_other(it)) {
             let none = PodLinks::of(&self.store(), &[]);
+            let remove = move || {
+                let _turn = TURN.lock();
+                none.write(Path::new(ROOT))
+            };
             // Links that stay lead nowhere once their logs are removed.
-            self.work.run(move || none.write(Path::new(ROOT))).await.ok();
+            self.work.run(remove).await.ok();
         }
     }
 
