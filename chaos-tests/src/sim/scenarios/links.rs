@@ -129,7 +129,8 @@ pub(super) fn bridge(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.cluster.partition(&[leading], &[far])?;
         run.cluster.world.count("fault: partition");
         sleep(Duration::from_secs(5)).await;
-        goes_on(run, 10, LEAST_WRITES + 1, "although a majority is connected").await?;
+        // All clients can wait for the far machine at once, until their deadline.
+        goes_on(run, 30, 3 * (LEAST_WRITES + 1), "although a majority is connected").await?;
         heal_and_settle(run).await
     }
     .boxed()
